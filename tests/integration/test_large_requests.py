@@ -379,6 +379,8 @@ def crowded(module_starter):
         "SCAN 0 TYPE list COUNT 1000000",
         "GEORADIUS_RO places 0 0 1 km",
         "XREADGROUP GROUP busy c COUNT 1 CLAIM 1 STREAMS stream >",
+        "XREADGROUP GROUP new c STREAMS stream >",
+        "XREADGROUP GROUP busy c STREAMS stream 0",
         "XNACK stream busy FAIL IDS 1 1",
         "DEBUG DIGEST",
         "DEBUG DIGEST-VALUE places",
@@ -390,6 +392,7 @@ def crowded(module_starter):
 def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     assert _error(crowded.call(*command.split())) == NO_MEMORY
     assert crowded.call("XLEN", "stream") == crowded.call("XPENDING", "stream", "busy")[0] == 100_000
+    assert crowded.call("XPENDING", "stream", "new")[0] == 0
 
 
 def test_a_digest_finds_large_elements_among_small_ones(ready_node):
@@ -413,8 +416,10 @@ def test_a_digest_reads_a_collection_in_steps(ready_node):
     assert re.fullmatch(rb"[0-9a-f]{40}", client.call("DEBUG", "DIGEST-VALUE", "stream")[0])
 
 
-@pytest.mark.parametrize(("group", "position"), [("new", ">"), ("busy", 0)])
-def test_a_consumer_gets_only_the_entries_that_there_is_memory_for(crowded, group, position):
-    ((_, entries),) = crowded.call("XREADGROUP", "GROUP", group, "c", "STREAMS", "stream", position)
-    assert 0 < len(entries) < 100_000
-    assert crowded.call("XPENDING", "stream", "new")[0] <= len(entries)
+@pytest.mark.parametrize(("group", "position"), [("small", ">"), ("busy", 0)])
+def test_a_consumer_that_asks_for_few_entries_gets_them_when_memory_is_short(crowded, group, position):
+    crowded.call("XGROUP", "CREATE", "stream", "small", 0)
+    reading = ("XREADGROUP", "GROUP", group, "c", "COUNT", 1500, "STREAMS", "stream", position)
+    ((_, entries),) = crowded.call(*reading)
+    assert crowded.call("XGROUP", "DESTROY", "stream", "small") == 1
+    assert len(entries) == 1500

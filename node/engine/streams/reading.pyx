@@ -10,18 +10,17 @@ With CLAIM, XREADGROUP first returns pending entries that have been idle long en
 
 XREADGROUP is propagated as an XCLAIM for each delivery, an XGROUP SETID for the group's new position, and an
 XGROUP CREATECONSUMER if no XCLAIM creates a new consumer. Reading the history counts as a delivery too.
-All that takes more memory than the reply, so it delivers fewer entries if the system has too little.
+All that takes more memory than the reply, so the deliveries are counted first unless COUNT keeps them few.
 
 Source: the pages of the two commands; https://redis.io/docs/data-types/streams/.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t
 
-from node.base.free_memory cimport can_allocate
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
 from node.engine.core.numbers cimport parse_integer
-from node.engine.request cimport FOUND, LARGE_BYTES, MISSING, FAILED, Key, Request
+from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.ages cimport keep_ages, missing_ages_bytes
 from node.engine.streams.common cimport (
@@ -43,6 +42,9 @@ from node.registry.spec import ACCESS, BLOCKING, READONLY, RO, WRITE, compiled
 cdef enum:
     NOT_CLAIMED = -1
     UNCHECKED_DELIVERIES = 1024
+    DELIVERY_BYTES = 256  # twice what a pending entry takes, since the reply needs room as well
+    CLAIM_BYTES = 192  # an XCLAIM without its three names
+    CLAIM_COPIES = 5  # a buffer that doubles, the AOF and the replication stream
 
 
 cdef struct Reading:  # the parsed arguments
@@ -306,29 +308,33 @@ cdef inline bint _claims(const Reading* asked, const Source* source) noexcept no
     return asked.claimed_ms != NOT_CLAIMED and not source.of_history
 
 
-cdef void _find_old(const Source* source, int64_t until_ms, int64_t most, Buffer* ids, int64_t* time_ms) noexcept nogil:
-    """Collects the IDs of the oldest entries that were released or last delivered at or before `until_ms`.
+cdef int64_t _find_old(const Source* source, int64_t until_ms, int64_t most, Buffer* ids, int64_t* time_ms) noexcept nogil:
+    """Counts the oldest entries that were released or last delivered at or before `until_ms`.
 
-    Skips deleted entries. Sets `time_ms` to the delivery time of the next entry, or 0 if there is none.
+    Collects their IDs unless `ids` is NULL. Skips deleted entries. Sets `time_ms` to the delivery time of the next entry,
+    or 0 if there is none.
     """
     cdef const Delivery* delivery
     cdef Cursor cursor
     cdef Entry entry
     cdef StreamId id
     cdef Position position
+    cdef int64_t count = 0
     time_ms[0] = 0
     keep_ages(shadow_of(&source.stream.head), source.group)
     to_first(&position)
-    while most and position.chunk < source.group.ages.order.size:
+    while count < most and position.chunk < source.group.ages.order.size:
         id = (<const Age*> entry_at(&source.group.ages.order, &position)).id
         if find_entry(&cursor, source.stream, id, &entry):
             delivery = <const Delivery*> look_up(&source.group.pending, id)
             if delivery.consumer != NULL and delivery.time_ms > until_ms:
                 time_ms[0] = delivery.time_ms
-                return
-            append(ids, &id, sizeof(StreamId))
-            most -= 1
+                break
+            if ids != NULL:
+                append(ids, &id, sizeof(StreamId))
+            count += 1
         move_on(&source.group.ages.order, &position)
+    return count
 
 
 cdef bint _has_reply(Request request, const Reading* asked, const Source* source, int64_t* due_ms) noexcept nogil:
@@ -336,20 +342,50 @@ cdef bint _has_reply(Request request, const Reading* asked, const Source* source
 
     Otherwise sets `due_ms` to the time when an entry becomes claimable, if that is earlier.
     """
-    cdef Buffer ids
     cdef int64_t time_ms
     if source.of_history or _has_behind(source.stream, source.group.last_id):
         return True
     if not _claims(asked, source) or not source.group.pending.count:
         return False
-    ids.start, ids.size, ids.capacity = NULL, 0, 0
-    _find_old(source, request.now_ms - asked.claimed_ms, 1, &ids, &time_ms)
-    if ids.size:
-        close(&ids)
+    if _find_old(source, request.now_ms - asked.claimed_ms, 1, NULL, &time_ms):
         return True
     if time_ms and asked.claimed_ms < INT64_MAX - time_ms and (not due_ms[0] or time_ms + asked.claimed_ms < due_ms[0]):
         due_ms[0] = time_ms + asked.claimed_ms
     return False
+
+
+cdef int64_t _count_deliveries(Request request, const Reading* asked, const Source* source) noexcept nogil:
+    cdef int name = asked.group + 1
+    cdef const Consumer* consumer
+    cdef int64_t count = 0, time_ms
+    cdef Cursor cursor
+    cdef Entry entry
+    cdef Position here
+    if source.of_history:
+        consumer = <const Consumer*> find_name(&source.group.consumers, request.argv[name], request.sizes[name])
+        if consumer != NULL:
+            seek(&consumer.pending, source.position + 1, &here)
+            while count < asked.most and here.chunk < consumer.pending.size:
+                move_on(&consumer.pending, &here)
+                count += 1
+        return count
+    if _claims(asked, source) and source.group.pending.count:
+        count = _find_old(source, request.now_ms - asked.claimed_ms, asked.most, NULL, &time_ms)
+    if not asked.without_ack and _has_behind(source.stream, source.group.last_id):
+        open_cursor(&cursor, source.stream, source.group.last_id + 1)
+        while count < asked.most and next_entry(&cursor, &entry):
+            count += 1
+    return count
+
+
+cdef size_t _delivery_bytes(Request request, const Reading* asked, const Source* source) noexcept nogil:
+    """The memory that reading from this stream needs; 0 if it cannot be much."""
+    cdef size_t each = DELIVERY_BYTES
+    if min(asked.most, <int64_t> (source.stream.length + source.group.pending.count)) <= UNCHECKED_DELIVERIES:
+        return 0
+    if request.is_followed:
+        each += CLAIM_COPIES * (CLAIM_BYTES + source.key.size + request.sizes[asked.group] + request.sizes[asked.group + 1])
+    return each * _count_deliveries(request, asked, source)
 
 
 cdef int xreadgroup(Request request) noexcept nogil:
@@ -357,7 +393,7 @@ cdef int xreadgroup(Request request) noexcept nogil:
     cdef Source source
     cdef int arg, replies = 0, replied = 0
     cdef int64_t due_ms = 0
-    cdef size_t position
+    cdef size_t position, needed_bytes = 0
     if not _read_args(request, &asked, True):
         return 0
     for arg in range(asked.first, asked.first + asked.streams):
@@ -365,7 +401,11 @@ cdef int xreadgroup(Request request) noexcept nogil:
             return 0
         if _claims(&asked, &source) and not request.has_memory(missing_ages_bytes(source.group)):
             return 0
-        replies += _has_reply(request, &asked, &source, &due_ms)
+        if _has_reply(request, &asked, &source, &due_ms):
+            replies += 1
+            needed_bytes += _delivery_bytes(request, &asked, &source)
+    if not request.has_memory(needed_bytes):
+        return 0
     if not replies and asked.waits and (request.tries_again or not request.can_wait):
         request.waits = True
         if request.tries_again:
@@ -422,11 +462,6 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
     return True
 
 
-cdef inline bint _may_deliver(Request request, int64_t replied) noexcept nogil:
-    """Whether there is memory for more deliveries, and for the copies of their XCLAIMs."""
-    return not replied or replied % UNCHECKED_DELIVERIES or can_allocate(LARGE_BYTES + 3 * request.rewritten.copied.size)
-
-
 cdef void _deliver(
     Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* old, bint has_news
 ) noexcept nogil:
@@ -439,7 +474,7 @@ cdef void _deliver(
     cdef const Delivery* delivery
     if has_news:
         open_cursor(&cursor, source.stream, source.group.last_id + 1)
-    while has_news and replied < asked.most and _may_deliver(request, replied) and next_entry(&cursor, &entry):
+    while has_news and replied < asked.most and next_entry(&cursor, &entry):
         cursor.at, cursor.left = _reply_delivered(request, &cursor, &entry, claims, 0, 0), 1
         replied += 1
         advance(source.stream, source.group, entry.id)
@@ -471,8 +506,6 @@ cdef int64_t _reply_claimed(Request request, Source* source, Consumer* consumer,
     cdef Delivery* delivery
     cdef size_t nth
     for nth in range(ids.size // sizeof(StreamId)):
-        if not _may_deliver(request, nth):
-            return nth
         delivery = <Delivery*> look_up(&source.group.pending, (<const StreamId*> ids.start)[nth])
         find_entry(&cursor, source.stream, delivery.id, &entry)
         _reply_delivered(request, &cursor, &entry, True, max(request.now_ms - delivery.time_ms, 0), delivery.count)
@@ -493,7 +526,7 @@ cdef void _reply_history(Request request, Source* source, const Consumer* consum
     cdef StreamId id
     cdef Position here
     seek(&consumer.pending, source.position + 1, &here)
-    while replied < most and here.chunk < consumer.pending.size and _may_deliver(request, replied):
+    while replied < most and here.chunk < consumer.pending.size:
         id = id_of(entry_at(&consumer.pending, &here))
         if find_entry(&cursor, source.stream, id, &entry):
             reply_entry(request, &cursor, &entry)
