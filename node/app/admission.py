@@ -15,6 +15,7 @@ from functools import partial
 
 from node.acl.service import Acl
 from node.acl.user import DEFAULT
+from node.base.folder import AnyPath, PathIn
 from node.client.client import Client
 from node.client.lines import client_line, not_at_rest
 from node.config import table as directives
@@ -80,7 +81,7 @@ class Server:
         self._proxy_ports: list[TcpPort] = []
         self._handshakes: set[Handshake] = set()
         self._unix: list[Listener] = []
-        self._unix_path = ""
+        self._unix_path: AnyPath = ""
         self._http_logged_s = self._tls_logged_s = -math.inf
 
     def _follow(self) -> None:
@@ -151,7 +152,8 @@ class Server:
         for port in self._proxy_ports:
             port.check()
         if config[directives.UNIXSOCKET]:
-            path = self._unix_path = config.resolve(config[directives.UNIXSOCKET])
+            self._unix_path = PathIn(config.folder, config[directives.UNIXSOCKET])
+            path = config.resolve(config[directives.UNIXSOCKET])
             mode, group = config[directives.UNIXSOCKETPERM], config[directives.UNIXSOCKETGROUP]
             listener = unix_listener(path, mode, group, config[directives.TCP_BACKLOG])
             self._unix.append(self._serve_listener(listener))

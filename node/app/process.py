@@ -10,6 +10,7 @@ import resource
 import signal
 import socket
 
+from node.base.folder import PathIn
 from node.base.platform import DESCRIPTORS_MAX, IS_LINUX
 from node.config.config import Config
 from node.config.directive import ConfigError
@@ -48,7 +49,7 @@ class PidFile:
     """Written at the start, removed at the end; a failure to write it is only logged."""
 
     def __init__(self, config: Config, log: Log) -> None:
-        self._path = config.resolve(config[PIDFILE]) if config[PIDFILE] else ""
+        self._path = PathIn(config.folder, config[PIDFILE]) if config[PIDFILE] else None
         self._log = log
         self._written = False
 
@@ -63,7 +64,7 @@ class PidFile:
             self._log.warning(f"Failed to write PID file: {failed.strerror}")
 
     def remove(self) -> None:
-        if not self._written:
+        if not self._path or not self._written:
             return
         self._log.notice("Removing the pid file.")
         try:

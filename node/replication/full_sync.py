@@ -31,6 +31,7 @@ from enum import Enum
 
 import trio
 
+from node.base.folder import PathIn
 from node.base.garbage_collection import weakly
 from node.config import table as directives
 from node.config.config import Config
@@ -118,7 +119,7 @@ class FullSync:
             self._loading.begin(length, beside=self._way is not LoadMode.EMPTY)
             self._make_room()
             return self._loader
-        self._spool = Spool(self._config[directives.DIR])
+        self._spool = Spool(PathIn(self._config.folder))
         return self._spool
 
     def _make_room(self) -> None:

@@ -16,7 +16,7 @@ from functools import partial
 
 import trio
 
-from node.config import table as directives
+from node.base.folder import PathIn
 from node.context import NodeContext
 from node.engine.core.blob import held_bytes
 from node.engine.core.memory import counted_bytes
@@ -137,7 +137,7 @@ class StreamSpill:
         if len(unspilled := self._unspilled()) < SPILL_BYTES:
             return 0
         sender, segments, start = self._sender, self._segments, unspilled.start
-        parts, directory = sender.pin(start), self._config[directives.DIR]
+        parts, directory = sender.pin(start), PathIn(self._config.folder)
         if not segments or segments[-1].end != start or start - segments[-1].start >= SEGMENT_BYTES:
             segments.append(_Segment(SpillFile(directory), start, start))
         segment, size = segments[-1], sum(map(len, parts))

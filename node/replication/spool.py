@@ -11,6 +11,7 @@ from typing import IO
 
 import trio
 
+from node.base.folder import AnyPath
 from node.base.platform import sync_data
 from node.formats.rdb.crc64 import crc64
 from node.formats.rdb.errors import RdbError
@@ -32,7 +33,7 @@ class Spool:
     Raises HandshakeRefused on disk errors.
     """
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: AnyPath) -> None:
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._written_bytes = self._synced_bytes = 0

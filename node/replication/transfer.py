@@ -21,6 +21,7 @@ from typing import Protocol
 
 import trio
 
+from node.base.folder import PathIn
 from node.config import table as directives
 from node.context import NodeContext
 from node.observe.python_heap import exempted
@@ -147,7 +148,7 @@ class SnapshotTransfer:
         await self._send_to_each(len(whole), read)
 
     async def _through_file(self, piece: bytes, snapshot: Snapshot) -> None:
-        with closing(SpillFile(self._config[directives.DIR])) as file:
+        with closing(SpillFile(PathIn(self._config.folder))) as file:
             size = 0
             while piece:
                 with trio.move_on_after(STUCK_S) as waiting:  # keep-alives stop the replicas from timing out

@@ -16,6 +16,7 @@ from gossip.member import same_shard
 from gossip.records import Grant
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.base.folder import AnyPath, PathIn
 from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
@@ -253,8 +254,8 @@ class MigrationSource:
     def buffer_limit(self) -> BufferLimit:
         return self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT].replica
 
-    def directory(self) -> str:
-        return self._config[directives.DIR]
+    def directory(self) -> AnyPath:
+        return PathIn(self._config.folder)
 
     def timeout_s(self) -> float:
         return float(self._config[directives.REPL_TIMEOUT])

@@ -95,3 +95,30 @@ def test_the_configuration_of_a_successor_is_not_rewritten(ready_node, tmp_path)
         with pytest.raises(ResponseError, match="moved with its directory"):
             client.config_rewrite()
     assert conf.read_text() == "timeout 5000\n"
+
+
+def test_the_pid_file_and_socket_of_a_successor_stay(ready_node, tmp_path):
+    (home := tmp_path / "home").mkdir()
+    options = ("--dir", str(home), "--pidfile", "pid", "--unixsocket", "s", "--save", "")
+    node = ready_node(*options)
+    wait_until((home / "pid").exists)
+    moved = home.rename(tmp_path / "moved")
+    home.mkdir()
+    ready_node(*options)
+    wait_until((home / "pid").exists)
+    node.process.send_signal(signal.SIGTERM)
+    assert node.exit_status() == 0
+    assert {path.name for path in home.iterdir()} == {"pid", "s"}
+    assert not list(moved.iterdir())
+
+
+def test_a_full_sync_spills_into_the_moved_directory(ready_node, tmp_path):
+    (home := tmp_path / "home").mkdir()
+    primary = ready_node("--dir", str(home), "--repl-diskless-sync", "no", "--save", "")
+    with Redis(port=primary.port) as client, Redis(port=ready_node().port) as replica:
+        client.set("key", "kept")
+        home.rename(tmp_path / "moved")
+        replica.replicaof("127.0.0.1", primary.port)
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
+        assert replica.get("key") == b"kept"
+        assert client.info("stats")["sync_full"] == 1
