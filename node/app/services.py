@@ -317,7 +317,7 @@ class Services:
         self.loading = LoadProgress(self.server_state)
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(self.context, functions=self.scripting.texts, usage=self.accesses.usage)
-        self.template_hints = TemplateHints(self.server_state)
+        self.template_hints = TemplateHints(self.server_state, self.is_importing)
         self.snapshots.aux_data += [self.search, self.template_hints, self.compression]
         stream = Stream()
         writer = AofWriter(

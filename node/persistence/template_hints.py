@@ -7,7 +7,7 @@ themselves are complete without them.
 from __future__ import annotations
 
 from binascii import hexlify, unhexlify
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from node.base.state import ServerState, StateFlag
@@ -24,13 +24,16 @@ _PIECE_BYTES = 480  # Redis reads annotations of up to 1 KB
 class TemplateHints:
     """See `node.persistence.snapshot.AuxData`."""
 
-    def __init__(self, server_state: ServerState) -> None:
+    def __init__(self, server_state: ServerState, is_importing: Callable[[], bool]) -> None:
         self._server_state = server_state
+        self._is_importing = is_importing
 
     def sweep(self) -> None:
         """Frees unused templates, unless their hashes may be yet to load."""
         if StateFlag.LOADING not in self._server_state and StateFlag.ASYNC_LOADING not in self._server_state:
             templates.sweep(spares_adopted=False)
+            if not self._is_importing():
+                templates.end_copies()
 
     def follow_loading(self) -> None:
         """Keeps the old templates of an AOF's history from crowding out those of its last hashes."""

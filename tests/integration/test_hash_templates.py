@@ -63,6 +63,43 @@ def test_after_a_restart_from_an_aof_of_commands():
         assert usage(node.call) == (1, 10)
 
 
+def fill_with_gaps(call):
+    """Returns the memory of all hashes. They have the same names in more orders than a client's write compares."""
+    chance, names = random.Random(1), [f"a rather long name {number}" for number in range(12)]
+    for order in range(80):
+        chance.shuffle(names)
+        pairs = [each for name in names for each in (name, 1)]
+        for number in range(40):
+            call("HSET", f"{{b}}{order}:{number}", *pairs)
+    for key in call("KEYS", "*"):
+        call("HDEL", key, chance.choice(names))
+    return size_of_keys(call)
+
+
+def size_of_keys(call):
+    return sum(call("MEMORY", "USAGE", key) for key in call("KEYS", "*"))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("preamble", ["yes", "no"])
+def test_hashes_with_gaps_and_many_orders_keep_their_size_in_a_restart(preamble):
+    with Node(config={"appendonly": "yes", "aof-use-rdb-preamble": preamble}) as node:
+        before = fill_with_gaps(node.call)
+        node.call("BGREWRITEAOF")
+        wait_until(lambda: b"aof_rewrite_in_progress:0" in node.call("INFO", "persistence"))
+        node.restart()
+        assert 0 < size_of_keys(node.call) <= before
+
+
+@pytest.mark.extended
+def test_hashes_with_gaps_and_many_orders_keep_their_size_in_a_move():
+    with Cluster(shards=2, replicas=0) as cluster:
+        source, target = cluster.primaries
+        before = fill_with_gaps(source.call)
+        cluster.reshard([key_slot(b"b")], to=target)
+        assert 0 < size_of_keys(target.call) <= before
+
+
 @pytest.mark.parametrize(
     "kind", ["module_starter", pytest.param("sanitized_starter", marks=pytest.mark.slow)]
 )

@@ -39,7 +39,7 @@ cdef enum:
 
     GROUP = 64  # templates
     GROUPS = TEMPLATES_MAX >> 6
-    COMPARED_MAX = 32  # templates, in one search for a cover
+    COMPARED_MAX = 32  # templates, in one search for a cover, unless the hash is a copy
 
     # After so many lists in a row that have led to no template, only a sample is merged into unions.
     FRUITLESS_MAX = 4096
@@ -73,6 +73,7 @@ cdef size_t _group_count  # that have ever had a template
 cdef Mutex _mutex  # for adding a template, and for the unions
 cdef size_t _count, _bytes
 cdef size_t _unused_kept  # at the last sweep, up to UNUSED_MAX
+cdef bint _expects_copies  # from `adopt` until `end_copies`
 cdef size_t _first_free  # no lower number is free
 
 pthread_mutex_init(&_mutex, NULL)
@@ -101,7 +102,8 @@ cdef const Template* template_for(
     count_max = 2 * _list_fields(&listed, pairs, count)  # each name of a template costs the hash half a byte
     if listed.size > NAMES_BYTES_MAX:
         return NULL
-    if (cover := _find_cover(&listed, count_max)) != NULL:  # a template without gaps must pay for itself
+    cover = _find_cover(&listed, count_max, TEMPLATES_MAX if key_hash == LOADED_KEY or _expects_copies else COMPARED_MAX)
+    if cover != NULL:  # a template without gaps must pay for itself
         keys_min += 2 * listed.size // max(cover.count - count, <size_t> 1)
     elif key_hash == LOADED_KEY:  # its original probably shares its names, so each copy that waits takes extra memory
         keys_min = KEYS_MIN + _crowding() // (listed.size // LOADED_NAMES_BYTES + 1)
@@ -176,18 +178,18 @@ cdef bint _is_known(uint64_t hashed) noexcept nogil:
     return False
 
 
-cdef const Template* _find_cover(const NameList* listed, size_t count_max) noexcept nogil:
+cdef const Template* _find_cover(const NameList* listed, size_t count_max, size_t compared_max) noexcept nogil:
     """The shortest template of at most `count_max` names that covers the list, or NULL."""
     cdef Template* best = NULL
     cdef Template* each
     cdef size_t bits, bit, at, group = peek_size(&_group_count), compared = 0
-    while group and compared < COMPARED_MAX:
+    while group and compared < compared_max:
         group -= 1
         bits, at = ~<size_t> 0, listed.count
         while bits and at:
             at -= 1
             bits &= peek_size(&_groups[group].having[bucket_of(listed.names[at].hashed)])
-        while bits and compared < COMPARED_MAX:
+        while bits and compared < compared_max:
             bit = GROUP - 1 - leading_zeros(bits)
             bits ^= <size_t> 1 << bit
             each = <Template*> peek_pointer(&registry.by_number[group * GROUP + bit])
@@ -354,6 +356,7 @@ def in_use():
 
 def adopt(bytes items not None):
     """Creates a template for hashes that are about to be loaded. It is only a hint, so an invalid one is ignored."""
+    global _expects_copies
     cdef NameList listed
     cdef const char* start = items
     cdef const char* name
@@ -373,6 +376,14 @@ def adopt(bytes items not None):
     if (made := <Template*> _add(&listed)) != NULL:
         poke_int(&made.is_recent, ADOPTED)
     unlock(&_mutex)
+    _expects_copies = True
+
+
+def end_copies():
+    """The hashes of all adopted templates have arrived."""
+    global _expects_copies
+    assert not is_parallel
+    _expects_copies = False
 
 
 def usage():
