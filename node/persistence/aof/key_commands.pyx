@@ -42,6 +42,7 @@ from node.formats.rdb.primitives import RdbDialect
 
 cdef enum:
     ELEMENTS_MAX = 64  # per command
+    WHOLE_LIST_CHUNKS_MAX = 1024
 
 cdef enum:  # phases
     HASH, LIST, SET, ZSET, ARRAY, STREAM, DONE, MEASURING, RESTORING
@@ -131,7 +132,7 @@ cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
         hashes.open_cursor(&walk.fields, record, 0)
         if hashes.is_listpack(record):  # its template is found by all of its names
             walk.per_command = NAMES_MAX
-    elif lists.is_list(record):
+    elif lists.is_list(record) and not _has_notable_ends(record):
         walk.phase, walk.left = LIST, lists.list_length(record)
         if not is_big(record):  # a second push would add spare capacity
             walk.per_command = walk.left
@@ -149,6 +150,11 @@ cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
         open_stream(&walk.stream, record)
     else:
         walk.phase = MEASURING
+
+
+cdef bint _has_notable_ends(const char* record) noexcept nogil:
+    """Whether the plain ends of a compressed list are a notable part of it. Pushes would fill them, and RESTORE does not."""
+    return is_big(record) and 0 < 2 * <int64_t> lists.big_list(record).depth < lists.big_list(record).size <= WHOLE_LIST_CHUNKS_MAX
 
 
 # Collections

@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
+from encoded_keys import command_steps
 from node.app.node import Node
+from node.resp.request import RequestParser
 
 JOBS = [
     json.dumps({"id": number, "queue": "mail", "state": "waiting " * 30}).encode() for number in range(2000)
@@ -70,6 +72,32 @@ def test_copies_are_compressed(client: Any, node: Node) -> None:
     for name in ("{q}copied", "{q}restored", "{q}stored"):
         assert usage(client, name) < COMPRESSED_BYTES_MAX
         assert client.call("LPOP", name, 1500) + client.call("RPOP", name, 500)[::-1] == JOBS
+
+
+@pytest.mark.parametrize("depth", [1, 2])
+@pytest.mark.parametrize("way", ["RESTORE", "commands"])
+def test_a_copy_has_ends_as_short_as_its_original(client: Any, node: Node, depth: int, way: str) -> None:
+    client.call("FLUSHALL")
+    client.call("CONFIG", "SET", "list-compress-depth", depth)
+    items = [b"%1000d" % number for number in range(16 * 8 + 1)]
+    client.call("RPUSH", "{q}", *items)
+    client.call("LPUSH", "{q}", items[0])
+    before, payload = usage(client), client.call("DUMP", "{q}")
+    commands = RequestParser().feed(b"".join(command_steps(node.databases)))
+    client.call("DEL", "{q}")
+    for command in commands if way == "commands" else [["RESTORE", "{q}", 0, payload]]:
+        client.call(*command)
+    node.databases[0].check()
+    assert client.call("LRANGE", "{q}", 0, -1) == [items[0], *items]
+    assert usage(client) <= before + 600
+
+
+def test_a_long_list_is_written_as_commands(client: Any, node: Node) -> None:
+    client.call("FLUSHALL")
+    items = [b"%9000d" % number for number in range(1100)]
+    client.call("RPUSH", "{q}", *items)
+    _, *commands = RequestParser().feed(b"".join(command_steps(node.databases)))
+    assert [item for command in commands for item in command[2:]] == items
 
 
 def test_elements_that_do_not_compress_or_are_very_long(client: Any, node: Node) -> None:
