@@ -201,6 +201,22 @@ def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
         assert_fits(connect(node), 40_000)
 
 
+def test_small_databases_get_a_dictionary_if_they_do_not_fit_again_without() -> None:
+    with Node(config=ON) as node:
+        clients = [connect(node, db) for db in range(6)]
+        for client in clients:
+            fill(client, range(3000))
+        at_rest(clients[0])
+        kept = 350_000 // len(document(0))
+        for client in clients:
+            client.delete(*map(key, range(kept, 3000)))
+        limit_bytes = counted_bytes(at_rest(clients[0])) + 400_000
+        clients[0].config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        clients[0].config_rewrite()
+        node.restart()
+        assert_fits(connect(node), kept)
+
+
 def turn_off_when_nearly_full(client: redis.Redis) -> None:
     fill(client, range(10_000), lambda number: document(number) + random.randbytes(150).hex().encode())
     client.config_set("maxmemory", counted_bytes(at_rest(client)) + 1_000_000)

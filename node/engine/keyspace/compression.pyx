@@ -17,6 +17,8 @@ from node.engine.strings.compressed cimport (
     Context, compress_entry, context_of, dictionary_bytes, eligible_text, is_compressed, is_due,
 )
 
+from node.engine.strings.compressed import generation
+
 cdef extern from "<string.h>":
     void* memmem(const void* text, size_t size, const void* part, size_t part_size)
 
@@ -120,7 +122,7 @@ cdef bint _is_repeat(const Buffer* samples, size_t start) noexcept:
 
 
 cdef class DictionaryTrial(Walk):
-    """Samples a new dictionary, and compares it with the current one on further samples.
+    """Samples a new dictionary, and compares it with the current one, or with none, on further samples.
 
     All keys are equally likely, old and new. So the data ends up in about the same memory, in whichever order it arrives.
     But few long samples fit, and chance decides which kinds of values they cover. A trial that `is_varied` skips repeats.
@@ -130,7 +132,7 @@ cdef class DictionaryTrial(Walk):
     cdef size_t[SLOTS] _keys_up_to  # and including each slot
     cdef Buffer _samples
     cdef Dictionary* _candidate
-    cdef const void* _rival  # the dictionary at the start; after SWAPDB or a flush, the samples are of other data
+    cdef int64_t _generation  # at the start
     cdef size_t _draws_left, _skips_left, _count, _current_bytes, _candidate_bytes
 
     def __init__(self, parts, uint64_t seed, bint is_varied):
@@ -144,7 +146,7 @@ cdef class DictionaryTrial(Walk):
             self._keys_up_to[slot] = keys
         self._random, self._draws_left, self._is_done = seed, keys, not keys
         self._skips_left = min(keys // 2, <size_t> SKIPPED_SAMPLES_MAX) if is_varied else 0
-        self._rival = context_of(self._db).dictionary
+        self._generation = generation(self._db)
 
     def __dealloc__(self):
         close(&self._samples)
@@ -190,7 +192,8 @@ cdef class DictionaryTrial(Walk):
         """Adopts the new dictionary if it has needed less than this share of the bytes."""
         cdef Context* context = context_of(self._db)
         context.work = 0
-        if self._rival != NULL and self._rival == context.dictionary and self._candidate_bytes < share * self._current_bytes:
+        if self._generation == generation(self._db) and self._candidate_bytes < share * self._current_bytes:
+            close(&context.samples)
             context.dictionary, self._candidate = self._candidate, context.dictionary
             context.is_new = True
         retire(self._candidate)

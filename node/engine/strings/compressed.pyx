@@ -8,6 +8,8 @@ Each database has its own dictionary, so that the size of a value says nothing a
 comes from the strings that are offered here, and later ones from `node.engine.keyspace.compression`.
 """
 
+from collections import Counter
+
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.string cimport memcmp, memset
 
@@ -39,6 +41,7 @@ assert <int> PLAIN_BYTES_MAX <= <int> LONG_BYTES  # a decompressed string does n
 cdef Context* _contexts
 cdef int _context_count
 cdef int64_t _loaded_bytes
+cdef object _generations = Counter()  # by database
 cdef Mutex _mutex  # of the samples
 pthread_mutex_init(&_mutex, NULL)
 
@@ -60,8 +63,14 @@ def loaded_bytes():
     return peek_int64(&_loaded_bytes)
 
 
+def generation(int db):
+    """Rises when earlier samples of a database may no longer be of its values."""
+    return _generations[db]
+
+
 def forget_dictionary(int db):
     """Retires a database's dictionary, which holds parts of its values."""
+    _generations[db] += 1
     if db < _context_count:
         retire(_contexts[db].dictionary)
         close(&_contexts[db].samples)
@@ -70,6 +79,7 @@ def forget_dictionary(int db):
 
 def swap_dictionaries(int first, int second):
     """Call when two databases exchange their keys."""
+    _generations.update((first, second))
     if max(first, second) < _context_count:
         _contexts[first], _contexts[second] = _contexts[second], _contexts[first]
 
