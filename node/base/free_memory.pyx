@@ -18,12 +18,14 @@ from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_
 from posix.unistd cimport F_OK, access
 
 from node.base.atomics cimport peek_size, poke_size
+from node.base.clock cimport now_ns
 
 cdef enum:
     HEADROOM_BYTES = 16 << 20  # large allocations leave this much for all the small ones
     LARGE_BYTES = 1 << 20
     CREDIT_MIN_BYTES = 256 << 10
     CREDIT_MAX_BYTES = 64 << 20
+    CREDIT_US = 10_000  # unchecked allocations take less than the headroom in this time
     PATH_BYTES = 1024
     LINE_BYTES = 256
 
@@ -46,23 +48,25 @@ cdef Hierarchy VERSION_1 = Hierarchy(
 cdef Hierarchy VERSION_2 = Hierarchy(b"/sys/fs/cgroup", b"0::", b"/memory.max", b"/memory.current", b"file ")
 cdef int64_t UNLIMITED_BYTES = 1LL << 62  # version 1 shows "no limit" as a number above this
 
-cdef size_t _credit_bytes = 0
+cdef size_t _credit_bytes = 0, _credited_at_us = 0
 
 
 cpdef bint can_allocate(size_t size_bytes) noexcept nogil:
     """Whether this process can take that much more memory and go on working.
 
-    Asking the system is slow, so an answer also covers the next allocations, up to CREDIT_MAX_BYTES in all.
+    Asking the system is slow, so an answer also covers the allocations of the next CREDIT_US, up to CREDIT_MAX_BYTES in all.
     Small allocations could take long to spend that much, so their credit stays within the headroom.
     """
     cdef size_t credit_bytes = peek_size(&_credit_bytes)  # workers may spend the same credit; it is an estimate
-    if size_bytes <= credit_bytes:
+    cdef size_t now_us = now_ns() // 1000
+    if size_bytes <= credit_bytes and now_us < peek_size(&_credited_at_us) + CREDIT_US:
         poke_size(&_credit_bytes, credit_bytes - size_bytes)
         return True
     credit_bytes = CREDIT_MAX_BYTES if size_bytes >= LARGE_BYTES else HEADROOM_BYTES // 2
     if not _is_available(size_bytes, HEADROOM_BYTES + credit_bytes):
         credit_bytes = CREDIT_MIN_BYTES if _is_available(size_bytes, HEADROOM_BYTES) else 0
     poke_size(&_credit_bytes, credit_bytes)
+    poke_size(&_credited_at_us, now_us)
     return credit_bytes > 0
 
 

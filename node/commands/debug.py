@@ -46,6 +46,7 @@ _DENIED = (
 )
 _RELOAD_OPTIONS = (b"MERGE", b"NOFLUSH", b"NOSAVE")
 _DUMP_FRAME_BYTES = 11  # type, version and checksum of a DUMP payload
+_COPIES_FOR_DUMP = 4  # the lookup, a buffer that doubles, and the payload
 _OFFSET_MS_MAX = 100 * 365 * 86_400_000  # Unix time in nanoseconds has to fit in 64 bits
 _BAD_OFFSET = b"ERR the clock can be ahead by 0 to %d milliseconds" % _OFFSET_MS_MAX
 
@@ -202,6 +203,8 @@ def _log(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
 @SUBCOMMANDS.add(b"OBJECT", arity=3, help=("OBJECT <key>", "    Describe how a value is stored."))
 def _object(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
     """A value's address, its encoding, and its size in a snapshot."""
+    if not client.db.can_copy(argv[2], samples=0, copies=_COPIES_FOR_DUMP):
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
     value = client.peek(argv[2])
     if value is None:
         raise CommandError(NO_SUCH_KEY)

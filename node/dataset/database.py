@@ -111,14 +111,14 @@ class Database(Keyspace):
             return None
         return value
 
-    def can_copy(self, key: bytes, samples: int = _SIZE_SAMPLES) -> bool:
-        """Whether the process has memory for one more copy of the value. Even a lookup copies a string.
+    def can_copy(self, key: bytes, samples: int = _SIZE_SAMPLES, copies: int = 1) -> bool:
+        """Whether the process has memory for more copies of the value. Even a lookup copies a string.
 
         Its size is estimated from `samples` elements (0: all).
         """
         partition = self.slots[self.key_slot(key)]
         size_bytes = 0 if partition is None else partition.value_bytes(key, samples)
-        return size_bytes < _UNCHECKED_BYTES or can_allocate(size_bytes)
+        return size_bytes < _UNCHECKED_BYTES or can_allocate(copies * size_bytes)
 
     def expiry(self, key: bytes) -> int | None:
         """When `key` expires, Unix milliseconds; None when it does not."""

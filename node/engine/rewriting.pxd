@@ -7,6 +7,9 @@ from libc.string cimport strlen
 from node.engine.core.numbers cimport write_integer
 from node.engine.request cimport Request
 
+cdef enum:
+    PROPAGATED_COPIES = 5  # of a rewritten command, at most: a buffer that doubles, the AOF and the replication stream
+
 
 cdef inline void rewrite_text(Request request, const char* text) noexcept nogil:
     request.rewrite_arg(text, strlen(text))

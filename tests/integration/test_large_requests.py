@@ -6,6 +6,7 @@ import re
 import resource
 import socket
 import struct
+import time
 from contextlib import ExitStack, suppress
 
 import hiredis
@@ -381,6 +382,9 @@ def crowded(module_starter):
         "XREADGROUP GROUP busy c COUNT 1 CLAIM 1 STREAMS stream >",
         "XREADGROUP GROUP new c STREAMS stream >",
         "XREADGROUP GROUP busy c STREAMS stream 0",
+        "XAUTOCLAIM stream busy d 0 0 COUNT 100000 JUSTID",
+        "SPOP set 90000",
+        "DEBUG OBJECT places",
         "XNACK stream busy FAIL IDS 1 1",
         "DEBUG DIGEST",
         "DEBUG DIGEST-VALUE places",
@@ -393,6 +397,45 @@ def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     assert _error(crowded.call(*command.split())) == NO_MEMORY
     assert crowded.call("XLEN", "stream") == crowded.call("XPENDING", "stream", "busy")[0] == 100_000
     assert crowded.call("XPENDING", "stream", "new")[0] == 0
+    assert crowded.call("SCARD", "set") == 100_000
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "SPOP set 40000",
+        "LMOVEM list other LEFT RIGHT COUNT 40000 BULK",
+        "XAUTOCLAIM stream g d 0 0 COUNT 40000 JUSTID",
+        "XREADGROUP GROUP g c STREAMS stream 0",
+    ],
+)
+def test_a_command_needs_memory_for_what_it_propagates(ready_node, command):
+    node = ready_node("--save", "", "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
+    client = node.connect()
+    client.call("XGROUP", "CREATE", "stream", "g", 0, "MKSTREAM")
+    fill = """for i = ARGV[1] + 1, ARGV[1] + 5000 do
+        local text = i .. string.rep('x', 120)
+        redis.call('SADD', 'set', text) redis.call('RPUSH', 'list', text)
+        redis.call('XADD', 'stream', i, 'f', 1)
+    end
+    redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'stream', '>')"""
+    for first in range(0, 50_000, 5000):
+        client.call("EVAL", fill, 0, first)
+    client.call("MEMORY", "PURGE")
+    _limit(node.process.pid, 40 * MB)
+    _error(client.call("SETRANGE", "new", 100 * MB, "v"))  # so that the node looks at its limit again
+    assert _error(client.call(*command.split())) == NO_MEMORY
+    assert client.call("SCARD", "set") == client.call("LLEN", "list") == 50_000
+
+
+def test_an_old_look_at_the_free_memory_does_not_count(ready_node):
+    node = ready_node("--save", "")
+    client = node.connect()
+    client.call("SETRANGE", "first", 2 * MB, "v")
+    looked_s = time.monotonic()
+    _limit(node.process.pid, 20 * MB)
+    wait_until(lambda: time.monotonic() > looked_s + 0.02)
+    assert _error(client.call("SETRANGE", "second", 30 * MB, "v")).startswith("OOM")
 
 
 def test_a_digest_finds_large_elements_among_small_ones(ready_node):

@@ -21,6 +21,7 @@ from node.engine.lists.value cimport (
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.popping cimport Wanted, read_wanted
 from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, FAILED, Key, Request
+from node.engine.rewriting cimport PROPAGATED_COPIES
 
 from node.registry.keyspec import counted_keys, key as key_at, keys
 from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, INSERT, RW, WRITE, Trait, compiled
@@ -354,7 +355,8 @@ cdef int lmovem(Request request) noexcept nogil:
     count = min(count, length)
     if count > INT32_MAX - 2:
         return request.reply_error(b"ERR count is too large for one command")
-    if count > 1 and not request.has_memory((big_bytes(source.record) // length + sizeof(Item)) * count):
+    cdef size_t copies = 1 + (PROPAGATED_COPIES if request.is_followed else 0)
+    if count > 1 and not request.has_memory(copies * (big_bytes(source.record) // length + sizeof(Item)) * count):
         return 0
     block.count, block.keeps_order = <int> count, is_bulk or block.from_left != block.to_left
     if found == MISSING:

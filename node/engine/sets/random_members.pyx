@@ -16,8 +16,9 @@ from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport below
 from node.engine.core.records cimport TIMED, expiry_of, is_big
+from node.engine.core.values cimport big_bytes
 from node.engine.request cimport MISSING, FAILED, Key, Request
-from node.engine.rewriting cimport rewrite_integer, rewrite_text
+from node.engine.rewriting cimport PROPAGATED_COPIES, rewrite_integer, rewrite_text
 from node.engine.sets.common cimport drop_if_empty, find_set, read_set, reply_all, reply_member, set_head
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, become, close_draft, draft_member, finish_draft, first_item, has_ints, next_member,
@@ -32,6 +33,7 @@ cdef enum:
     PROPAGATED_MAX = 1024  # members per propagated SREM
     FEW = 4  # up to this many are drawn one by one
     ON_STACK = 128
+    REPLY_COPIES = 3
 
     REPEATS_MAX = 10000000  # repeated elements per reply: a count of -9 * 10**18 must not crash the node
 
@@ -54,19 +56,32 @@ cdef int spop(Request request) noexcept nogil:
         if found == MISSING or not count:
             return request.reply_length(set_head(request), 0)
         count = min(count, <int64_t> set_length(key.record))
+        if count > FEW and not request.has_memory(_needed_bytes(request, key.record, count)):
+            return 0
         request.reply_length(set_head(request), count)
     elif found == MISSING:
         return request.reply_null()
     if request.argc == 3 and count == <int64_t> set_length(key.record):
         _take_all(request, &key)
         return 0
-    if count <= FEW or (is_big(key.record) and (<int64_t> set_length(key.record) - count) * 5 > count):
-        _take_one_by_one(request, &key, count)
-    else:
+    if _rebuilds(key.record, count):
         _take_most(request, &key, count)
+    else:
+        _take_one_by_one(request, &key, count)
     request.changed(&key, c"s", b"spop")
     drop_if_empty(request, &key)
     return 0
+
+
+cdef inline bint _rebuilds(const char* record, int64_t count) noexcept nogil:
+    return count > FEW and not (is_big(record) and (<int64_t> set_length(record) - count) * 5 > count)
+
+
+cdef size_t _needed_bytes(Request request, const char* record, int64_t count) noexcept nogil:
+    """An estimate for the reply, the propagated commands and a rebuilt set."""
+    cdef size_t left = set_length(record) - count, member_bytes = big_bytes(record) // set_length(record)
+    cdef size_t copies = REPLY_COPIES + (PROPAGATED_COPIES if request.is_followed and left else 0)
+    return member_bytes * (copies * count + (2 * left if _rebuilds(record, count) else 0))
 
 
 cdef void _take_all(Request request, Key* key) noexcept nogil:

@@ -17,8 +17,8 @@ from node.engine.request cimport FOUND, NOT_REWRITTEN, FAILED, Key, Request
 from node.engine.core.shadows cimport Shadow, shadow_of
 from node.engine.streams.ages cimport keep_ages, missing_ages_bytes
 from node.engine.streams.common cimport (
-    exact_id, high_id, low_id, read_stream, reply_entry, reply_id, reply_owner, rewrite_acknowledged, rewrite_claim, rewrite_consumer,
-    rewrite_position,
+    delivery_bytes, exact_id, high_id, low_id, read_stream, reply_entry, reply_id, reply_owner, rewrite_acknowledged,
+    rewrite_claim, rewrite_consumer, rewrite_position,
 )
 from node.engine.streams.groups cimport Consumer, Delivery, Group, acknowledge, add_consumer, add_delivery, hand_over
 from node.engine.streams.ids cimport StreamId, parse_id
@@ -392,6 +392,10 @@ cdef bint _read_min_idle(Request request, Claims* claims, const char* wrong) noe
     return True
 
 
+cdef inline bint _has_memory(Request request, const Claims* claims, int64_t count) noexcept nogil:
+    return request.has_memory(count * delivery_bytes(request, &claims.key, 2))
+
+
 cdef int xclaim(Request request) noexcept nogil:
     cdef Claims claims
     cdef Cursor cursor
@@ -406,7 +410,7 @@ cdef int xclaim(Request request) noexcept nogil:
         return 0
     while end < request.argc and parse_id(request.argv[end], request.sizes[end], 0, &id):
         end += 1
-    if not _read_claim_options(request, &claims, end):
+    if not _read_claim_options(request, &claims, end) or not _has_memory(request, &claims, end - 5):
         return 0
     has_moved = claims.last_id > claims.group.last_id
     if has_moved:
@@ -457,7 +461,7 @@ cdef int xautoclaim(Request request) noexcept nogil:
             return request.reply_syntax_error()
         arg += 1
     claims.group = _read_group(request, &claims.key)
-    if claims.group == NULL:
+    if claims.group == NULL or not _has_memory(request, &claims, min(most, <int64_t> claims.group.pending.count)):
         return 0
     claims.count, claims.time_ms = NOT_GIVEN, request.now_ms
     _begin_claims(request, &claims)

@@ -26,6 +26,7 @@ cdef int64_t reply_entries(Request request, Cursor* cursor, StreamId high, int64
 cdef void rewrite_text(Request request, const char* text) noexcept nogil
 cdef void rewrite_integer(Request request, int64_t number) noexcept nogil
 cdef void rewrite_id(Request request, StreamId id) noexcept nogil
+cdef size_t delivery_bytes(Request request, const Key* key, int group) noexcept nogil
 cdef void rewrite_claim(Request request, const Key* key, const Group* group, const Delivery* delivery) noexcept nogil
 cdef void rewrite_acknowledged(Request request, const Key* key, const Group* group, StreamId id) noexcept nogil
 cdef void rewrite_position(Request request, const Key* key, const Group* group) noexcept nogil

@@ -13,6 +13,7 @@ from node.engine.core.buffer cimport append, close
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport VALUE
 from node.engine.request cimport of_type
+from node.engine.rewriting cimport PROPAGATED_COPIES
 from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.elements cimport read_text
 from node.engine.streams.groups cimport acknowledge
@@ -20,6 +21,10 @@ from node.engine.streams.ids cimport ID_TEXT_BYTES, LAST_ID, parse_id, write_id
 from node.engine.streams.value cimport SAME_FIELDS, Stream, is_stream, new_stream, next_entry, stream_of
 
 cdef const char* INVALID_ID = b"ERR Invalid stream ID specified as stream command argument"
+
+cdef enum:
+    DELIVERY_BYTES = 256  # twice what a pending entry takes, since the reply needs room as well
+    CLAIM_BYTES = 192  # an XCLAIM without its three names
 
 
 # Keys
@@ -174,6 +179,13 @@ cdef void rewrite_id(Request request, StreamId id) noexcept nogil:
 cdef void _rewrite_names(Request request, const Key* key, const Group* group) noexcept nogil:
     request.rewrite_arg(key.name, key.size)
     request.rewrite_arg(group.name.text, group.name.size)
+
+
+cdef size_t delivery_bytes(Request request, const Key* key, int group) noexcept nogil:
+    """The memory that a delivery or claim needs. `group` is the argument with its name, which the consumer's follows."""
+    if not request.is_followed:
+        return DELIVERY_BYTES
+    return DELIVERY_BYTES + PROPAGATED_COPIES * (CLAIM_BYTES + key.size + request.sizes[group] + request.sizes[group + 1])
 
 
 cdef void rewrite_claim(Request request, const Key* key, const Group* group, const Delivery* delivery) noexcept nogil:

@@ -24,8 +24,8 @@ from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.ages cimport keep_ages, missing_ages_bytes
 from node.engine.streams.common cimport (
-    exact_id, find_stream, reply_entries, reply_entry, reply_id, rewrite_claim, rewrite_consumer, rewrite_id, rewrite_integer,
-    rewrite_position, rewrite_text,
+    delivery_bytes, exact_id, find_stream, reply_entries, reply_entry, reply_id, rewrite_claim, rewrite_consumer, rewrite_id,
+    rewrite_integer, rewrite_position, rewrite_text,
 )
 from node.engine.streams.groups cimport Age, Consumer, Delivery, Group, add_consumer, advance, deliver, hand_over
 from node.engine.streams.ids cimport LAST_ID, StreamId
@@ -42,9 +42,6 @@ from node.registry.spec import ACCESS, BLOCKING, READONLY, RO, WRITE, compiled
 cdef enum:
     NOT_CLAIMED = -1
     UNCHECKED_DELIVERIES = 1024
-    DELIVERY_BYTES = 256  # twice what a pending entry takes, since the reply needs room as well
-    CLAIM_BYTES = 192  # an XCLAIM without its three names
-    CLAIM_COPIES = 5  # a buffer that doubles, the AOF and the replication stream
 
 
 cdef struct Reading:  # the parsed arguments
@@ -378,14 +375,11 @@ cdef int64_t _count_deliveries(Request request, const Reading* asked, const Sour
     return count
 
 
-cdef size_t _delivery_bytes(Request request, const Reading* asked, const Source* source) noexcept nogil:
+cdef size_t _needed_bytes(Request request, const Reading* asked, const Source* source) noexcept nogil:
     """The memory that reading from this stream needs; 0 if it cannot be much."""
-    cdef size_t each = DELIVERY_BYTES
     if min(asked.most, <int64_t> (source.stream.length + source.group.pending.count)) <= UNCHECKED_DELIVERIES:
         return 0
-    if request.is_followed:
-        each += CLAIM_COPIES * (CLAIM_BYTES + source.key.size + request.sizes[asked.group] + request.sizes[asked.group + 1])
-    return each * _count_deliveries(request, asked, source)
+    return delivery_bytes(request, &source.key, asked.group) * _count_deliveries(request, asked, source)
 
 
 cdef int xreadgroup(Request request) noexcept nogil:
@@ -403,7 +397,7 @@ cdef int xreadgroup(Request request) noexcept nogil:
             return 0
         if _has_reply(request, &asked, &source, &due_ms):
             replies += 1
-            needed_bytes += _delivery_bytes(request, &asked, &source)
+            needed_bytes += _needed_bytes(request, &asked, &source)
     if not request.has_memory(needed_bytes):
         return 0
     if not replies and asked.waits and (request.tries_again or not request.can_wait):
