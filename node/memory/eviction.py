@@ -59,6 +59,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import TYPE_CHECKING, Protocol
 
 from node.base.state import StateFlag
@@ -74,6 +75,7 @@ from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
 from node.engine.core import templates
 from node.engine.core.memory import counted_bytes
+from node.engine.hashes.sharing import SharingWalk
 from node.engine.keyspace.eviction import KeyEvictor
 from node.memory.compression import Compression
 from node.observe.access import AccessRecorder
@@ -195,7 +197,7 @@ class Eviction:
         self._goes_on = False
         self._databases = context.databases
         self._is_new_copy = True
-        self._compaction: Iterator[bool] | None = self._compact()
+        self._compaction: Iterator[bool] | None = chain(self._share_names(), self._compact())
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
@@ -466,6 +468,13 @@ class Eviction:
             self._watch.measure()  # stems are small objects
         self._go_on_soon()
         return over_bytes
+
+    def _share_names(self) -> Iterator[bool]:
+        """Gives hashes their templates if the loaded data does not fit. The first pass may create them."""
+        if templates.usage()[0] and self._over_bytes(self.not_counted_bytes()) > 0:
+            for walk in map(SharingWalk, 2 * [each for each in self._databases if each.count]):
+                while walk.run():
+                    yield True
 
     def _compact(self) -> Iterator[bool]:
         """Frees the remains of old keys. Yields True after each step but the last."""

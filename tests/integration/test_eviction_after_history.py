@@ -122,3 +122,26 @@ def test_deleted_templates_keep_no_others_out_of_a_replay(ready_node, tmp_path, 
     with Redis(port=node.port, socket_timeout=60) as client:
         client.set("other", 1)
         assert (client.dbsize(), client.info()["evicted_keys"]) == (602, 0)
+
+
+def test_hashes_that_a_replay_leaves_plain_get_their_template_before_any_is_evicted(
+    ready_node, tmp_path
+) -> None:
+    """These hashes stop looking for one, because their first names are unique."""
+    files = ("--dir", str(tmp_path), "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
+    node = ready_node(*files)
+    with Redis(port=node.port, socket_timeout=60) as client:
+        repeat(client, 20, f"'HSET', 'shared'..i, {fields_of(0)}")
+        limit_bytes = data_bytes(client) + 1_000_000
+        for name in "abcd":
+            repeat(client, 400, f"'HSET', i, '{name}'..i, 1")
+        repeat(client, 400, f"'HSET', i, {fields_of(0)}")
+        repeat(client, 400, "'HDEL', i, 'a'..i, 'b'..i, 'c'..i, 'd'..i")
+        assert data_bytes(client) > limit_bytes + 1_000_000
+    node.process.terminate()
+    node.process.wait(60)
+    node = ready_node(*files, "--maxmemory", str(limit_bytes), "--maxmemory-policy", "allkeys-random")
+    with Redis(port=node.port, socket_timeout=60) as client:
+        wait_until(lambda: data_bytes(client) < limit_bytes)
+        client.set("other", 1)
+        assert (client.dbsize(), client.info()["evicted_keys"]) == (421, 0)

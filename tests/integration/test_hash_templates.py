@@ -64,7 +64,7 @@ def test_after_a_restart_from_an_aof_of_commands():
 
 
 def fill_with_gaps(call):
-    """Returns the memory of all hashes. They have the same names in more orders than a client's write compares."""
+    """Returns their memory. The hashes have the same names, in more orders than a write compares."""
     chance, names = random.Random(1), [f"a rather long name {number}" for number in range(12)]
     for order in range(80):
         chance.shuffle(names)

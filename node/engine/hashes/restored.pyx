@@ -15,7 +15,7 @@ from node.engine.core.items cimport read_item, skip_item
 from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.name_lists cimport BUCKET_BITS, NAMES_MAX, bucket_of
 from node.engine.core.records cimport KIND, TYPE, changed_record, key_bytes, key_of, value_bytes, value_of
-from node.engine.core.table cimport Table, find, find_hashed, replace
+from node.engine.core.table cimport Table, find, find_hashed, record_at, replace
 from node.engine.core.templates cimport (
     HAS_TEMPLATE, SMALL_HASH, TEMPLATES_MAX, Fingerprint, Template, add_name, name_hash, names_of, template_of,
 )
@@ -101,12 +101,22 @@ cdef Table* _table_of(Keyspace db, const Note* note) noexcept nogil:
 cdef bint _share(Table* table, uint64_t hashed, const Template* shared) noexcept nogil:
     """False if the key is still a plain hash afterwards. `table` may be NULL."""
     cdef const char* record = NULL if table == NULL else find_hashed(table, hashed)
-    if record == NULL or record[0] & (KIND | TYPE) != SMALL_HASH or has_flag(record, HAS_TEMPLATE):
+    if record == NULL or not is_plain_hash(record):
         return True
+    return take_template(find(table, key_of(record), key_bytes(record), hashed), shared)
+
+
+cdef bint is_plain_hash(const char* record) noexcept nogil:
+    return record[0] & (KIND | TYPE) == SMALL_HASH and not has_flag(record, HAS_TEMPLATE)
+
+
+cdef bint take_template(uint64_t* entry, const Template* shared) noexcept nogil:
+    """False if the template does not cover the plain hash, or would make it longer."""
+    cdef const char* record = record_at(entry)
     cdef size_t capacity = value_bytes(record)
     cdef char* scratch = take_block(capacity)
     cdef size_t size = write_shared(scratch, shared, value_of(record), capacity)
     if size:
-        replace(find(table, key_of(record), key_bytes(record), hashed), changed_record(record, SMALL_HASH, scratch, size))
+        replace(entry, changed_record(record, SMALL_HASH, scratch, size))
     give_block(scratch, capacity)
     return size != 0
