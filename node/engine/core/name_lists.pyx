@@ -4,6 +4,7 @@
 A hash's names are merged into the *union* that has most of them. A new name goes behind its predecessor in the hash.
 That is a guess, which later hashes correct: the names that a hash has swap places until they are in its order. So if
 all hashes are parts of one list, the union approaches that list. It scores when a hash fits without a change.
+The order of a union's first hash is no guess, so a hash that contradicts it belongs to another union.
 
 Names are compared by their hashes alone, since the result is only a proposal. One thread at a time may use this module.
 """
@@ -21,6 +22,7 @@ cdef enum:
 
 cdef struct Union:
     size_t score, lives
+    size_t first_bytes  # of `items`, those of the first hash
     uint64_t identity  # of the last list
     uint64_t[1 << (BUCKET_BITS - 6)] buckets  # a bit for each name
     NameList listed
@@ -54,6 +56,8 @@ cdef const NameList* learn(const NameList* listed, uint64_t identity, size_t sco
         found.score -= found.score > 0
         if not _merge(found, listed, places):
             _clear(found)
+        elif not found.first_bytes:
+            found.first_bytes = found.listed.size
         return NULL
     found.score += 1
     if found.score < score_min:
@@ -76,7 +80,7 @@ cdef inline bint _may_have(const Union* merged, Name name) noexcept nogil:
 
 
 cdef Union* _closest(const NameList* listed) noexcept nogil:
-    """The union that lacks the fewest of the names; NULL if all lack half of them."""
+    """The union of this order that lacks the fewest of the names; NULL if all lack half of them."""
     cdef Union* best = NULL
     cdef size_t number, at, missing, fewest = (listed.count + 1) // 2
     for number in range(_used):
@@ -84,9 +88,28 @@ cdef Union* _closest(const NameList* listed) noexcept nogil:
         while at < listed.count and missing < fewest:
             missing += not _may_have(&_unions[number], listed.names[at])
             at += 1
-        if missing < fewest:
+        if missing < fewest and _has_order_of(&_unions[number], listed):
             best, fewest = &_unions[number], missing
     return best
+
+
+cdef bint _has_order_of(const Union* merged, const NameList* listed) noexcept nogil:
+    """Whether the names that the list shares with the union's first hash come in the same order."""
+    cdef const char* last = NULL
+    cdef const Name* name
+    cdef size_t at, place = 0, count = merged.listed.count
+    for at in range(listed.count):
+        for _ in range(count if _may_have(merged, listed.names[at]) else 0):
+            name = &merged.listed.names[place]
+            place = place + 1 if place + 1 < count else 0
+            if name.hashed != listed.names[at].hashed:
+                continue
+            if name.item < &merged.items[0] + merged.first_bytes:
+                if name.item < last:
+                    return False
+                last = name.item
+            break
+    return True
 
 
 cdef Union* _new_union() noexcept nogil:
@@ -103,7 +126,7 @@ cdef Union* _new_union() noexcept nogil:
 
 
 cdef Union* _clear(Union* merged) noexcept nogil:
-    merged.score = merged.lives = merged.identity = merged.listed.count = merged.listed.size = 0
+    merged.score = merged.lives = merged.first_bytes = merged.identity = merged.listed.count = merged.listed.size = 0
     memset(merged.buckets, 0, sizeof(merged.buckets))
     return merged
 
