@@ -8,15 +8,15 @@ was killed. It relies on nothing that an earlier one wrote, so no command counts
 The new copy overwrites the old one. Keys that it lacks are removed last: see
 `ctl.importing.execute.leftovers`. A running import stops if the source has evidently lost data.
 
-A cut-over verifies the cluster while the sources still serve. Then it pauses their writes, applies the last
-ones and makes the sources refuse writes: see `ctl.importing.execute.cutover`.
+A cut-over verifies the cluster while the sources still serve (`ctl.importing.execute.verifier`). Then it
+pauses their writes, applies the last ones and makes them refuse writes (`ctl.importing.execute.cutover`).
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -54,17 +54,14 @@ from ctl.importing.execute.run import ImportOptions, report_split_rules
 from ctl.importing.execute.source import LiveSource, find_source
 from ctl.importing.execute.target import CLIENT_NAME, LiveLoader, LiveTarget, ResyncError, SourceLostDataError
 from ctl.importing.execute.users import copy_users, remove_deleted_users
+from ctl.importing.execute.verifier import SyncVerifier
 from ctl.importing.plan import RESUME, History
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
-from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import STALE, DataSource
 from ctl.text import count, listed, name_of
-from ctl.verify.execute.comparison import Comparison
-from ctl.verify.execute.run import COMPARISONS_MAX, VerifyOptions, comparing
-from ctl.verify.execute.side import NodeLostError
-from ctl.verify.plan import LISTED_MAX, Difference, VerifyReport
+from ctl.verify.plan import Difference
 from node.resp.client import LinkError
 
 LOOK_EVERY_S = 0.5
@@ -73,11 +70,8 @@ SYNCS_MAX = 5
 """In a row, each ending within `HEALTHY_S` of its load."""
 HEALTHY_S = 60.0
 STABLE_S = 0.5
-VERIFICATIONS_MAX = 3
 LAG_MAX_S = 0.2
 """Writes are paused only once the cluster lags by less than this."""
-SETTLE_S = 0.4
-"""How much of the pause may go into comparing the keys that never stood still."""
 
 
 @dataclass
@@ -241,7 +235,6 @@ class SyncSession:
         self._followers: list[Follower] = []
         self._loaded_at: float | None = None
         self._recorded: list[History] = []
-        self._is_verifying = False
         self._background = trio.CancelScope(shield=True)
 
     @property
@@ -311,6 +304,18 @@ class SyncSession:
             follower = kind(FollowedShard(self._source, shard, history, shift, order, destination))
             self._followers.append(await stack.enter_async_context(follower))
         self._control = await stack.enter_async_context(Fleet(order.credentials))
+        self._verifier = SyncVerifier(
+            order=self._job.order,
+            source=self._source,
+            followers=self._followers,
+            into=destination,
+            clocks=self._clocks,
+            catch_up=self._catch_up,
+            require_unchanged=self._require_unchanged,
+            is_ending=lambda: self.is_ending,
+            resynced_for=self._job.resynced_for,
+            on_progress=self._job.on_progress,
+        )
 
     async def _read_clocks(self) -> Clocks:
         return await read_clocks(
@@ -445,14 +450,6 @@ class SyncSession:
         self._job.on_notice(text)
         self._outcome.lasting_notes.append(f"{text}.")
 
-    async def _remove_deleted_definitions(self) -> None:
-        """Neither notifications nor the streams of a Shoal cluster report them."""
-        if self._order.scans or self.origin.is_shoal_cluster:
-            deleted = await leftover_definitions(self._job.order, self.origin, self._journal.definitions)
-            if deleted:
-                await self._catch_up()  # which fails if the source has lost them
-                await self._target.remove_definitions(deleted)
-
     def _record_histories(self) -> None:
         if (histories := [follower.history for follower in self._followers]) != self._recorded:
             self._journal.record_histories(histories)
@@ -469,7 +466,7 @@ class SyncSession:
             await trio.sleep(LOOK_EVERY_S)
 
     def _show_lag(self) -> None:
-        if not self._is_verifying:
+        if not self._verifier.is_comparing:
             behind = sum(follower.behind for follower in self._followers)
             unit = "keys" if self._order.scans else "bytes"
             self._meter.title = f"{self.origin.title} · following, {behind:,} {unit} behind"
@@ -521,9 +518,10 @@ class SyncSession:
         await concurrently([partial(each.reach, offsets[each.node]) for each in self._followers])
 
     async def _follow_until_stopped(self, draining: trio.CancelScope) -> None:
+        verifier = self._verifier
         try:
             if self._order.scans and self._outcome.is_complete:
-                await self._try_notifications()
+                await verifier.try_notifications()
                 self._job.on_notice("the copy is complete; stop the clients, then press Ctrl-C to verify it")
             while not self._outcome.conflict_count:
                 await trio.sleep(LOOK_EVERY_S)
@@ -534,9 +532,9 @@ class SyncSession:
                     await self._catch_up()
                     if self._outcome.is_complete:
                         draining.deadline = math.inf
-                        await (self._verify_at_rest if self._order.scans else self._verify_unstreamed)()
+                        await (verifier.verify_at_rest if self._order.scans else verifier.verify_unstreamed)()
                     await self._require_unchanged()
-                    self._require_no_flush()
+                    verifier.require_no_flush()
                     # Sentinels send clients away before they demote a primary.
                     if self._job.origin.watched is not False:
                         require = partial(require_replica, self._control, self.origin.nodes[0])
@@ -546,148 +544,19 @@ class SyncSession:
                     self._job.origin, self._job.is_stopped = self.origin, True
             raise
 
-    # Verifying
-
-    @asynccontextmanager
-    async def _comparing(self) -> AsyncIterator[Comparison]:
-        order, own_keys = self._job.order, self._target.own_keys
-        is_shared = any(own_keys.values())
-        job = VerifyOptions(
-            order.into.seeds, order.into.credentials, order.selection, is_shared, order.timeout_s
-        )
-        async with comparing(job, self.origin.nodes[0], order.credentials, self._catch_up) as comparison:
-            comparison.shift_of = self._clocks.by_key(self.origin)
-            if order.scans and is_shared:  # a deletion may have been missed, so look for extra keys anyway
-                comparison.allows_extra = False
-                comparison.ignores = lambda db, key: key in own_keys[order.selection.target_db(db) or 0]
-            self._is_verifying = True
-            yield comparison
-            self._is_verifying = False
-
-    async def _compare_keys(self, comparison: Comparison) -> list[Difference]:
-        """Compares again after a flush, which may have hit keys that were already found equal."""
-        for _ in range(COMPARISONS_MAX):
-            await self._target.ping()
-            self._target.flushed_node, comparison.report = None, VerifyReport()
-            differences = _differences(await comparison.run(self._job.on_progress))
-            await self._target.ping()
-            if differences or self._target.flushed_node is None:
-                break
-        return differences
-
-    def _require_no_flush(self) -> None:
-        """Raises CtlError if no comparison has followed the last flush in the cluster."""
-        if (node := self._target.flushed_node) is not None and self._outcome.is_complete:
-            raise CtlError(
-                f"{node} has received FLUSHDB, SWAPDB or CONFIG RESETSTAT meanwhile, so keys may be missing",
-                "Try again while nobody sends these commands.",
-            )
-
-    async def _verify(
-        self, conclude: Callable[[Comparison], Awaitable[list[Difference]]]
-    ) -> list[Difference]:
-        """Compares and repairs until `conclude` finds no difference either, or something was left out.
-
-        So it returns none. Raises CtlError if they persist.
-        """
-        for attempt in range(1, VERIFICATIONS_MAX + 1):
-            try:
-                async with self._comparing() as comparison:
-                    differences = await self._compare_keys(comparison)
-                    await self._require_unchanged()
-                    if not differences and self._outcome.is_complete:
-                        differences = await conclude(comparison)
-            except NodeLostError:
-                if self.is_ending or attempt == VERIFICATIONS_MAX:
-                    raise
-                await self._catch_up()  # the source may be failing over
-                continue
-            if not differences or not self._outcome.is_complete:
-                break
-            await self._repair(differences, is_final=attempt == VERIFICATIONS_MAX)
-        return []
-
-    async def _verify_at_rest(self) -> None:
-        """Nothing stops the source's clients, so the result holds only if none of them writes."""
-        notified = [each for each in self._followers if isinstance(each, NotifiedFollower)]
-        for follower in notified:
-            follower.last_written = None
-        await self._verify(self._settle)
-        await self._catch_up()
-        for follower in notified:
-            if follower.last_written is not None:
-                raise _still_written(follower.last_written)
-
-    async def _verify_unstreamed(self) -> None:
-        """Compares what a stream does not vouch for: the search definitions of a Shoal cluster, libraries
-        that only some shards may have changed, and the keys if commands may have depended on defaults that
-        ctl cannot read, or the cluster was flushed or `needs_comparison`.
-        """
-        target = self._target
-        await target.ping()
-        may_differ = bool(target.needs_comparison or target.flushed_node) or (
-            target.has_used_defaults
-            and not await check_defaults(
-                self._order.credentials, self.origin.nodes, target.fleet, target.primaries
-            )
-        )
-        shards_may_differ = self._into.functions.has_followed and len(self.origin.nodes) > 1
-        if not (may_differ or shards_may_differ or self.origin.is_shoal_cluster):
-            return
-        await self._remove_deleted_definitions()
-        async with self._comparing() as comparison:
-            if may_differ:
-                await self._compare_keys(comparison)
-            else:
-                await comparison.compare_definitions()
-        if differences := _differences(comparison.report):
-            raise CtlError(_differs(differences), "`ctl cluster verify` lists all differences.")
-
-    async def _try_notifications(self) -> None:
-        """Verifies while the source still serves, so that missing notifications show before clients stop."""
-        async with self._comparing() as comparison:
-            differences = _differences(await comparison.run(self._job.on_progress))
-        await self._require_unchanged()
-        if differences and self._outcome.is_complete:
-            await self._repair(differences, is_final=len(differences) >= LISTED_MAX)
-
-    async def _repair(self, differences: list[Difference], *, is_final: bool) -> None:
-        if is_final or any(each.kind == "extra" for each in differences):
-            notified = ", and that the source sends all keyspace notifications" * self._order.scans
-            raise CtlError(
-                _differs(differences),
-                f"Check that no client writes to the cluster{notified}. "
-                "`ctl cluster verify` lists all differences.",
-            )
-        if definition := next((each for each in differences if each.subject != "key"), None):
-            text = f"the cluster differs from the source: {definition}"
-            if definition in self._job.resynced_for:
-                raise CtlError(
-                    text, "Without --replace, an index that the cluster has already stays as it is."
-                )
-            self._job.resynced_for.add(definition)
-            raise ResyncError(text)
-        for each in differences:
-            owner = self.origin.owner_of(each.db, each.name)
-            follower = next(follower for follower in self._followers if follower.node == owner)
-            follower.mark_stale(each.db, each.name)
-        self._outcome.notes.append(
-            f"{count(len(differences), 'key')} differed and had to be copied again, such as {differences[0]}."
-        )
-        await concurrently(follower.next_pass for follower in self._followers)
-
     # The cut-over
 
     async def cut_over(self) -> None:
         """Returns once the sources refuse writes, or early if something was left out. On failure, lets the
         sources accept writes again and raises CtlError.
         """
+        verifier = self._verifier
         if not self._order.scans:
-            await self._verify(lambda comparison: self._close_source(partial(self._settle, comparison)))
+            await verifier.verify(lambda comparison: self._close_source(partial(verifier.settle, comparison)))
             return
-        await self._try_notifications()
+        await verifier.try_notifications()
         if self._outcome.is_complete:  # some writes send no notification, so all is compared again
-            await self._close_source(partial(self._verify, self._settle))
+            await self._close_source(partial(verifier.verify, verifier.settle))
 
     async def _close_source(self, settle: Callable[[], Awaitable[list[Difference]]]) -> list[Difference]:
         """Returns the differences that `settle` finds during the pause. With any, the sources stay open."""
@@ -712,7 +581,7 @@ class SyncSession:
                     await require_attached(self._control, self.origin.nodes[0], writes.open_replicas)
                 await self._reach(await writes.offsets())  # another client may have ended the pause
                 await self._require_unchanged()
-                self._require_no_flush()
+                self._verifier.require_no_flush()
             await trio.lowlevel.checkpoint()
         except BaseException as error:
             await writes.take_back()
@@ -745,49 +614,3 @@ class SyncSession:
             await self._catch_up()
             if trio.current_time() - started < LAG_MAX_S:
                 return
-
-    async def _settle(self, comparison: Comparison) -> list[Difference]:
-        """Compares the keys that kept changing, and definitions, which a Shoal cluster does not stream."""
-        report = comparison.report
-        await self._remove_deleted_definitions()
-        for difference in await comparison.different_definitions() if self.origin.snapshot else ():
-            report.add(difference)
-        with trio.move_on_after(min(SETTLE_S, self._order.pause_s / 3)):
-            await comparison.settle()
-        if differences := _differences(report):
-            return differences
-        if report.undecided and self._order.scans:  # no stream vouches for them
-            raise _still_written(report.undecided[0].name)
-        self._outcome.verified = True
-        self._outcome.keys_in_cluster = max(report.keys - len(report.undecided), 0)
-        self._outcome.notes += [
-            f"{count(number, 'value')} may differ in {part}, which the source does not replicate exactly."
-            for part, number in report.tolerated.items()
-        ]
-        if report.unlisted:
-            self._outcome.notes.append(f"Not compared: {report.unlisted}.")
-        if report.undecided:
-            self._outcome.notes.append(
-                f"{count(len(report.undecided), 'key')} changed too often to be verified, "
-                f"such as {name_of(report.undecided[0].name)!r}."
-            )
-        return []
-
-
-def _differs(differences: list[Difference]) -> str:
-    return f"the cluster differs from the source: {listed(map(str, differences), limit=3)}"
-
-
-def _still_written(key: bytes) -> CtlError:
-    return CtlError(
-        f"the cluster is not verified: clients still write to the source, such as to {name_of(key)!r}",
-        "Stop them all before you end the import.",
-    )
-
-
-def _differences(report: VerifyReport) -> list[Difference]:
-    """Selects the differences that prevent a cut-over.
-
-    The cluster may have libraries and search definitions of its own.
-    """
-    return [each for each in report.differences if each.subject == "key" or each.kind != "extra"]

@@ -18,6 +18,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.importing.execute.live import SyncSession
 from ctl.importing.execute.target import LiveLoader
+from ctl.importing.execute.verifier import SyncVerifier
 from ctl.verify.execute.comparison import Comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
 from programs import program
@@ -474,8 +475,8 @@ def test_a_client_that_still_writes_fails_the_last_verification(
 ) -> None:
     """Expiry is not a client's write."""
     lines = ["SET late 1"]
-    after(monkeypatch, "_try_notifications", lambda: signal.raise_signal(signal.SIGINT))
-    after(monkeypatch, "_settle", lambda: run(source, *lines))
+    after(monkeypatch, SyncVerifier, "try_notifications", lambda: signal.raise_signal(signal.SIGINT))
+    after(monkeypatch, SyncVerifier, "settle", lambda: run(source, *lines))
     command = ("import", source.address, "--addr", target.address, "--live", "--scan", "--replace", "--yes")
     assert "still write" in ctl(*command, status=1)
     run(source, "SET a 1 EX 1800", "HSETEX hash EX 1800 FIELDS 1 f 1")
@@ -515,15 +516,15 @@ def test_a_scan_removes_no_definition_that_it_cannot_replace(
 # --- changes behind the back of a running import
 
 
-def after(monkeypatch: pytest.MonkeyPatch, step: str, event: Callable[[], object]) -> None:
-    work = getattr(SyncSession, step)
+def after(monkeypatch: pytest.MonkeyPatch, owner: type, step: str, event: Callable[[], object]) -> None:
+    work = getattr(owner, step)
 
     async def followed(*args: Any) -> Any:
         result = await work(*args)
         event()
         return result
 
-    monkeypatch.setattr(SyncSession, step, followed)
+    monkeypatch.setattr(owner, step, followed)
 
 
 def test_a_source_that_is_emptied_before_the_first_key_is_not_cut_over(
@@ -531,7 +532,7 @@ def test_a_source_that_is_emptied_before_the_first_key_is_not_cut_over(
 ) -> None:
     """As when the snapshot exhausts its memory, and it returns without data."""
     run(source, "SET a 1")
-    after(monkeypatch, "_open_source", lambda: run(source, "FLUSHALL"))
+    after(monkeypatch, SyncSession, "_open_source", lambda: run(source, "FLUSHALL"))
     assert "flushed" in ctl(
         "import", source.address, "--addr", target.address, "--cutover", "--yes", status=1
     )
@@ -555,7 +556,7 @@ def test_users_end_up_as_they_are_at_the_cutover(
     run(source, "ACL SETUSER fired on nopass", "ACL SETUSER rotated on >old", "ACL SETUSER both on nopass")
     run(target, "ACL SETUSER both on nopass")
     changes = ("ACL DELUSER fired both", "ACL SETUSER rotated resetpass >new", "ACL SETUSER hired on nopass")
-    after(monkeypatch, "_load", lambda: run(source, *changes))
+    after(monkeypatch, SyncSession, "_load", lambda: run(source, *changes))
     ctl("import", source.address, "--addr", target.address, "--cutover", "--users", "--yes")
     questions = [["ACL", "GETUSER", name] for name in ("fired", "rotated", "hired")]
     for node in target.nodes:
@@ -568,7 +569,7 @@ def test_a_cutover_does_not_ignore_a_promoted_replica(
 ) -> None:
     """Sentinels have sent the clients there, and the old primary does not know yet."""
     with replica_of(source) as replica:
-        after(monkeypatch, "_load", lambda: run(replica, "REPLICAOF NO ONE", "SET only-here 1"))
+        after(monkeypatch, SyncSession, "_load", lambda: run(replica, "REPLICAOF NO ONE", "SET only-here 1"))
         said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes", status=1)
         assert f"{replica.address} has become a primary" in said
         for side in (source, replica):
