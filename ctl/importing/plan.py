@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from ctl.backup.plan.backup import slots_of
@@ -11,7 +11,7 @@ from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import left_out
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
-from ctl.sources.plan.origin import STALE, DataSource
+from ctl.sources.plan.origin import STALE, DataSource, calls_in, has_reset_statistics, has_skipped_writes
 from gossip.slots import SlotSet
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
@@ -21,6 +21,7 @@ DECIDE = (
     "The imported keys stay. --replace overwrites those that the source has. For the others, add "
     "--leftovers keep if the source has lost them, or --leftovers remove if they were deleted on purpose."
 )
+_REPLICATING = "replicaof", "slaveof"
 # MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
 
 
@@ -28,9 +29,9 @@ class History(NamedTuple):
     """Where a source's primary stands, from its INFO: enough to tell later whether it has lost its data.
 
     Up to `former_offset` its stream had `former_id`. `flushes` counts the calls of FLUSHALL and the like, and
-    `keys` those in the selected databases. `reset` changes with CONFIG RESETSTAT and REPLICAOF, and `calls`
-    counts all commands, if the server `has_statistics`. In a cluster, `migrates` and `setslots` count
-    MIGRATE and CLUSTER SETSLOT, which may be the only trace of a move that was abandoned or undone.
+    `keys` those in the selected databases. `counters` is the result of `counters_in`. In a cluster,
+    `migrates` and `setslots` count MIGRATE and CLUSTER SETSLOT, which may be the only trace of a move that
+    was abandoned or undone.
     """
 
     node: str
@@ -42,9 +43,7 @@ class History(NamedTuple):
     flushes: int = 0
     keys: int = 0
     is_replica: bool = False
-    reset: str = ""
-    calls: int = 0
-    has_statistics: bool = True
+    counters: Mapping[str, str] = {}
     slots: str = ""
     config_epoch: int = 0
     migrates: int = 0
@@ -60,9 +59,16 @@ class History(NamedTuple):
         return self.run_id == old.run_id and not (self.is_replica or old.is_replica)
 
     def may_hide_flush(self, old: History) -> bool:
-        """Another process has its own counters, and one that was a replica meanwhile may have other data."""
+        """Another process has its own counters, and a full sync replaces keys without a command."""
         was_replica = self.former_id != old.former_id and bool(self.former_id.strip("0"))
-        return was_replica or (self.run_id, self.reset) != (old.run_id, old.reset)
+        before, now = old.counters, self.counters
+        return (
+            self.run_id != old.run_id
+            or was_replica
+            or calls_in(now, _REPLICATING) != calls_in(before, _REPLICATING)
+            or has_reset_statistics(before, now)
+            or (self.is_replica and has_skipped_writes(before, now))
+        )
 
 
 def lost_data(before: Sequence[History], now: Sequence[History], running: Collection[str] = ()) -> str | None:
@@ -89,11 +95,11 @@ def possible_loss(before: Sequence[History], now: Sequence[History]) -> str | No
     for new in now:
         if (old := earlier.pop(new.run_id, None)) is None:
             return f"{new.node} has restarted or become a primary"
-        if not new.has_statistics:
+        if not any(name.startswith("cmdstat_") for name in new.counters):
             return f"{new.node} has no command statistics, which would show a flush"
         if new.is_replica:
             return f"{new.node} is a replica, whose full sync can hide a flush"
-        if new.may_hide_flush(old) or new.calls < old.calls:
+        if new.may_hide_flush(old):
             return f"{new.node} has been a replica or reset its statistics, which can hide a flush"
         if (new.migrates, new.setslots) != (old.migrates, old.setslots):
             return f"{new.node} has run MIGRATE or CLUSTER SETSLOT, which can lose keys"

@@ -132,12 +132,13 @@ class ImportJournal:
         """Empty for the journal of an earlier version."""
         if not self._histories_path.exists():
             return []
-        return [History(*record) for record in self._read(self._histories_path)]
+        records = self._read(self._histories_path)
+        return [History(*record) for record in records if len(record) == len(History._fields)]
 
     @property
     def predates_marks(self) -> bool:
         """Whether an earlier version has left it, which did not mark the import mode that it turned on."""
-        return self.exists and not self.is_finished and not self.histories()
+        return self.exists and not self.is_finished and not self._histories_path.exists()
 
     def record_histories(self, histories: Iterable[History]) -> None:
         self._replace(self._histories_path, histories)

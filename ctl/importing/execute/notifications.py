@@ -10,6 +10,7 @@ A flush sends no notification. So the source's history is checked after each rea
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Sequence
 
@@ -77,6 +78,7 @@ class NotifiedFollower(Follower):
         self.last_written: bytes | None = None
         self._lost_fields: bytes | None = None
         self._subscribed_at = self.node
+        self._observed_at = -math.inf
         self._stale: dict[int, set[bytes]] = defaultdict(set)
         self._wanted = self._answered = self._settled = 0
         self._is_wanted = trio.Event()
@@ -85,14 +87,15 @@ class NotifiedFollower(Follower):
     def behind(self) -> int:
         return sum(map(len, self._stale.values()))
 
-    def observe(self, history: History, _asked_at: float, /) -> bool:
+    def observe(self, history: History, asked_at: float, /) -> bool:
         if self.node != self._subscribed_at or history.run_id != self.history.run_id:
             raise ResyncError(f"{self._subscribed_at} has restarted or failed over")
         if loss := lost_data([self.history], [history]):
             raise SourceLostDataError(loss)
-        if history.may_hide_flush(self.history):
-            raise ResyncError(f"{self.node} has been a replica or reset its statistics")
-        self.history = history
+        if asked_at >= self._observed_at:  # an overtaken look has lower counters, as after a reset
+            if history.may_hide_flush(self.history):
+                raise ResyncError(f"{self.node} has had a full sync, been a replica or reset its statistics")
+            self.history, self._observed_at = history, trio.current_time()
         return True
 
     async def reach(self, _offset: int, /) -> None:

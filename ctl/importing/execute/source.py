@@ -23,13 +23,12 @@ from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
 from ctl.importing.plan import History, lost_data, possible_loss
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_cluster_nodes, parse_info
-from ctl.sources.plan.origin import FLUSHES, DataSource, calls_in, is_stale
+from ctl.sources.plan.origin import FLUSHES, DataSource, calls_in, counters_in, is_stale
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
 RETRY_S = 0.1
-_HIDING = ("config|resetstat", "replicaof", "slaveof")
-_SECTIONS = ("commandstats", "server", "replication", "keyspace")  # a counted flush is before the offset
+_SECTIONS = "commandstats", "server", "stats", "replication", "keyspace"  # flushes before the offset
 
 
 class LiveSource:
@@ -173,9 +172,7 @@ class LiveSource:
             flushes=calls_in(info, FLUSHES),
             keys=sum(keys for db, keys in counts if self._order.selection.target_db(db) is not None),
             is_replica=is_replica,
-            reset="".join(info.get(f"cmdstat_{name}", "") for name in _HIDING),
-            calls=calls_in(info, (name.removeprefix("cmdstat_") for name in info if "cmdstat_" in name)),
-            has_statistics=any(name.startswith("cmdstat_") for name in info),
+            counters=counters_in(info),
             slots=slots_text(line.slots) if line else "",
             config_epoch=line.config_epoch if line else 0,
             migrates=self._migrates.get(node, 0),

@@ -9,7 +9,14 @@ from typing import NamedTuple
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.snapshot import Address, parse_info
-from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics, is_stale
+from ctl.sources.plan.origin import (
+    FLUSHES,
+    OF_SOME_DATABASES,
+    calls_in,
+    has_reset_statistics,
+    has_skipped_writes,
+    is_stale,
+)
 
 
 class PossibleLoss(NamedTuple):
@@ -35,7 +42,7 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
             losses.append(PossibleLoss(f"{node} has stopped or restarted meanwhile", is_of_all=True))
             continue
         if _has_left_history(before[node], now):
-            text = f"{node} has begun to replicate other data meanwhile"
+            text = f"{node} has replaced its data in a full sync meanwhile"
             losses.append(PossibleLoss(text, is_of_all=True))
         for name in sorted(FLUSHES | OF_SOME_DATABASES):
             if calls_in(now, [name]) > calls_in(before[node], [name]):
@@ -53,6 +60,8 @@ def _has_left_history(before: Mapping[str, str], now: Mapping[str, str]) -> bool
     """
     was_replica, is_replica = (info.get("role") == "slave" for info in (before, now))
     if is_stale(now) and not was_replica:
+        return True
+    if was_replica and is_replica and has_skipped_writes(before, now):
         return True
     continued = now.get("master_replid"), now.get("master_replid2")
     return (was_replica or is_replica) and before.get("master_replid") not in continued

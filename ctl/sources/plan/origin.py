@@ -13,6 +13,9 @@ from gossip.slots import slot_in
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
 OF_SOME_DATABASES = frozenset({"flushdb", "swapdb"})
 _RESETSTAT = "cmdstat_config|resetstat"
+_OF_STREAM = "master_repl_offset", "repl_backlog_histlen", "repl_backlog_size"
+_RECEIVED = "total_net_repl_input_bytes"
+_UNAPPLIED_BYTES = 256 << 10  # what a replica may have received of an incomplete command
 STALE = "The source is a replica with no link to its primary, so it may lack data."
 
 
@@ -86,6 +89,12 @@ def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
     return sum(int(line.partition(",")[0].removeprefix("calls=")) for line in lines)
 
 
+def counters_in(info: Mapping[str, str]) -> dict[str, str]:
+    """The fields of INFO that `calls_in`, `has_reset_statistics` and `has_skipped_writes` read."""
+    others = *_OF_STREAM, _RECEIVED
+    return {name: value for name, value in info.items() if name.startswith("cmdstat_") or name in others}
+
+
 def has_reset_statistics(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
     """Whether CONFIG RESETSTAT has run between two INFOs.
 
@@ -94,6 +103,23 @@ def has_reset_statistics(before: Mapping[str, str], now: Mapping[str, str]) -> b
     names = (name.removeprefix("cmdstat_") for name in before if name.startswith("cmdstat_"))
     has_fallen = any(calls_in(now, [name]) < calls_in(before, [name]) for name in names)
     return has_fallen or now.get(_RESETSTAT) != before.get(_RESETSTAT)
+
+
+def has_skipped_writes(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
+    """Whether a replica has had a full sync between two INFOs, in place of a part of the stream.
+
+    Its replication ID may stay the same, but its backlog starts anew. Once that is full again, only the
+    bytes that it has received still differ from the stream's. Redis before 7.0 does not count those.
+    """
+    offset, kept_bytes, backlog_bytes = (int(now.get(name, 0)) for name in _OF_STREAM)
+    stream_bytes = offset - int(before.get("master_repl_offset", 0))
+    if stream_bytes <= kept_bytes:
+        return False
+    if kept_bytes < backlog_bytes:
+        return True
+    if _RECEIVED not in now or has_reset_statistics(before, now):
+        return False
+    return abs(int(now[_RECEIVED]) - int(before[_RECEIVED]) - stream_bytes) > _UNAPPLIED_BYTES
 
 
 def is_keydb(info: Mapping[str, str]) -> bool:

@@ -11,7 +11,7 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 from ctl.importing.plan import History, lost_data, plan_import, possible_loss
 from ctl.plan.steps import PlanError
-from ctl.sources.plan.origin import DataSource, is_keydb
+from ctl.sources.plan.origin import DataSource, has_reset_statistics, is_keydb
 
 THREE = KeySelection(databases=((3, 0),))
 
@@ -95,8 +95,8 @@ def test_a_pause_long_enough_for_a_sentinel_failover_gives_a_warning(clusters: A
     assert "down-after" not in risks("copy", watched=True) + risks("cutover", watched=False)
 
 
-OLD = History("a", "run", "id", 100, flushes=1)
-OTHER = History("c", "other run", "other id", 5)
+OLD = History("a", "run", "id", 100, flushes=1, counters={"cmdstat_info": "calls=5"})
+OTHER = History("c", "other run", "other id", 5, counters=OLD.counters)
 
 
 @pytest.mark.parametrize(
@@ -127,12 +127,22 @@ def test_shards_may_come_and_go_but_not_vanish() -> None:
 
 
 def test_only_the_same_counters_rule_out_a_loss() -> None:
-    assert possible_loss([OLD, OTHER], [OTHER, OLD._replace(offset=200, calls=9)]) is None
+    later = OLD._replace(offset=200, counters={"cmdstat_info": "calls=9"})
+    assert possible_loss([OLD, OTHER], [OTHER, later]) is None
     assert possible_loss([], [OLD])
     assert possible_loss([OLD], [OLD, OTHER])
     assert possible_loss([OLD, OTHER], [OLD])
-    assert possible_loss([OLD._replace(calls=9)], [OLD])
+    assert possible_loss([later], [OLD._replace(offset=200)])
     assert possible_loss([replica := OLD._replace(is_replica=True)], [replica])
+
+
+def test_a_reset_shows_on_a_busy_redis_without_subcommands() -> None:
+    """Redis 6.2 has one line for all of CONFIG, and the calls in total may have caught up."""
+    before = {"cmdstat_config": "calls=1", "cmdstat_get": "calls=50", "cmdstat_pubsub": "calls=1"}
+    reset = {"cmdstat_config": "calls=1", "cmdstat_get": "calls=900"}
+    for now, is_reset in ((reset, True), (before | reset, False)):
+        assert has_reset_statistics(before, now) == is_reset
+        assert bool(possible_loss([OLD._replace(counters=before)], [OLD._replace(counters=now)])) == is_reset
 
 
 def test_a_scan_of_keydb_warns_of_its_ttls_of_members(clusters: Any) -> None:
