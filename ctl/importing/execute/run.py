@@ -10,7 +10,6 @@ Nothing is ever written to a source, or deleted there.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -44,6 +43,7 @@ from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
 from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
+from ctl.importing.execute.witnesses import Witnesses, WitnessingLoader
 from ctl.importing.plan import Leftovers, Mode
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.steps import PlanError
@@ -187,7 +187,8 @@ async def run_import(
     async with target_of(order.into, "import") as (routes, target), Fleet(order.credentials) as fleet:
         databases = await databases_of(routes.fleet, target, order.selection)
         meter = TransferMeter(on_progress, origin.title)
-        loader = KeyLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        loader = WitnessingLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        scanned = Witnesses(fleet, loader, share=0.6)  # the source's clients go on deleting keys
         functions = FunctionLoader(routes, order.into.existing, outcome)
 
         async def work() -> None:
@@ -195,10 +196,12 @@ async def run_import(
                 noting_losses(routes.fleet, routes.primaries) as of_cluster,
                 noting_losses(fleet, origin.nodes if order.scans else ()) as of_source,
             ):
-                await read_servers(fleet, order, origin, loader, functions, databases, meter)
+                await read_servers(fleet, order, origin, loader, functions, databases, meter, scanned)
                 await unmoved(fleet, origin)
                 await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
                 await require_writes_kept(routes, target, outcome)
+            of_cluster = await loader.witnesses.unresolved(of_cluster)
+            of_source = await scanned.unresolved(of_source)
             await require_no_loss(
                 order,
                 outcome,
@@ -222,7 +225,7 @@ async def require_no_loss(
     """Raises CtlError if a single copy may lack keys.
 
     With --db, other applications may flush databases of their own at any time, so a comparison decides.
-    So it does if the counters were reset.
+    So it does if the counters were reset. Nothing says which keys were skipped, so they must be equal too.
     """
     for loss in losses:
         if loss.is_of_all or not ((order.selection.databases or loss.is_hidden) and outcome.is_complete):
@@ -231,10 +234,8 @@ async def require_no_loss(
         return
     into = order.into
     report = await verify(VerifyOptions(into.seeds, into.credentials, order.selection, True, order.timeout_s))
-    of_keys = report.counts - Counter(each.kind for each in report.differences if each.subject != "key")
-    if of_keys["missing"] or of_keys.total() + len(report.undecided) > outcome.existing:  # those were skipped
-        example = next(each for each in (*report.differences, *report.undecided) if each.subject == "key")
-        raise CtlError(f"{losses[0].text}, and the cluster differs from the source: {example}")
+    if of_keys := [each for each in (*report.differences, *report.undecided) if each.subject == "key"]:
+        raise CtlError(f"{losses[0].text}, and the cluster differs from the source: {of_keys[0]}")
     if report.losses:
         raise CtlError(f"{report.losses[0]}, so keys may be missing")
     outcome.notes.append(f"{losses[0].text}. A comparison has found all keys.")
@@ -248,6 +249,7 @@ async def read_servers(
     functions: FunctionLoader,
     databases: DatabaseMap,
     meter: TransferMeter,
+    witnesses: Witnesses | None = None,
 ) -> None:
     """Passes the data of all sources to `loader` and `functions`. Raises CtlError."""
 
@@ -258,8 +260,9 @@ async def read_servers(
         shift, owned = clocks.shift(shard), owned_by(origin, node)
         if order.scans:
             await copy_by_scan(
-                fleet, node, loader, functions, order, databases, meter, shift=shift, owned=owned
-            )
+                fleet, node, loader, functions, order, databases, meter,
+                shift=shift, owned=owned, witnesses=witnesses,
+            )  # fmt: skip
             return
         with link_errors(node, ""):
             link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
@@ -346,6 +349,7 @@ async def copy_by_scan(
     *,
     shift: Shift,
     owned: OwnedKeyFilter | None,
+    witnesses: Witnesses | None = None,
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
 
@@ -362,6 +366,8 @@ async def copy_by_scan(
             loader.outcome.filtered += len(served) - len(wanted)
             entries = await dumped(node, client, wanted, order, goal, shift, absolute=absolute)
             meter.add(sum(len(entry.payload) for entry in entries))
+            if witnesses is not None:
+                witnesses.note(node, db, entries)
             await loader.add(entries)
 
     with link_errors(node, ""):

@@ -55,6 +55,32 @@ def after_the_copy(monkeypatch: pytest.MonkeyPatch, event: Callable[[], object])
     monkeypatch.setattr(KeyLoader, "run", followed)
 
 
+def test_skipped_keys_excuse_no_other_difference(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(source, "SET skipped 1")
+    run(target, "SET skipped 1")
+    after_the_copy(monkeypatch, lambda: run(source, "FLUSHDB"))
+    options = ("--scan", "--skip-existing", "--db", "0", "--yes")
+    assert "FLUSHDB" in ctl("import", source.address, "--addr", target.address, *options, status=1)
+
+
+@pytest.mark.parametrize("reset_at", ["cluster", "source"])
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_reset_statistics_fail_a_copy_of_a_busy_source_only_with_a_flush(
+    reset_at: str, is_flushed: bool, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def event() -> None:
+        run(source if reset_at == "source" else target, *["FLUSHALL"] * is_flushed, "CONFIG RESETSTAT")
+        run(source, "INCR a", "DEL b", "SET new 1")
+
+    run(source, "MSET a 1 b 1 c 1", "SET d 1 EX 1000")
+    after_the_copy(monkeypatch, event)
+    options = ["--yes", *["--scan"] * (reset_at == "source")]
+    said = ctl("import", source.address, "--addr", target.address, *options, status=int(is_flushed))
+    assert "RESETSTAT" in said
+
+
 @contextmanager
 def replicated(server: str) -> Iterator[tuple[Side, Side]]:
     """A primary with the key `a`, and its replica."""
