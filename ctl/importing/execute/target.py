@@ -233,6 +233,14 @@ class LiveTarget(SlotRouter):
                 raise refused(self.owner(slot), "EXISTS", reply)
         return set(compress(names, replies))
 
+    async def gone(self, db: int, keys: Iterable[bytes]) -> set[bytes]:
+        """Those that clients cannot see. In import mode, an expired key still exists for the import."""
+        if not (names := list(keys)):
+            return set()
+        slots = [self.slot_of(db, key) for key in names]
+        replies = await self.run(db, slots, [("PTTL", key) for key in names])
+        return {key for key, ttl_ms in zip(names, replies, strict=True) if ttl_ms in (0, -2)}
+
     async def remove_definitions(self, removals: Iterable[Removal]) -> None:
         """They may be gone already. Raises CtlError."""
         for command in sorted(removals):
@@ -307,14 +315,19 @@ class LiveLoader(KeyLoader):
     async def add(self, entries: Iterable[Entry]) -> None:
         by_db: dict[int, list[Entry]] = defaultdict(list)
         for entry in entries:
-            if entry.key in self._own_keys[entry.db] and not self._replaces_own:
-                self.outcome.conflict(entry.key)
-            elif entry.key != KEY:
+            if entry.key != KEY:
                 by_db[entry.db].append(entry)
         for db, some in by_db.items():
-            replaced = self._own_keys[db].intersection(entry.key for entry in some)
-            self._take_over(db, replaced)
-            self._old[db] |= replaced
+            own = self._own_keys[db].intersection(entry.key for entry in some)
+            self._own_keys[db] -= await self._target.gone(db, own)
+            own &= self._own_keys[db]
+            if self._replaces_own:
+                self._take_over(db, own)
+                self._old[db] |= own
+            elif own:
+                for key in sorted(own):
+                    self.outcome.conflict(key)
+                some = [entry for entry in some if entry.key not in own]
             if not self.keeps_expired:
                 self._with_field_ttls.update((db, e.key) for e in some if e.kind == EXPIRING_FIELDS)
             await super().add(some)
@@ -335,6 +348,9 @@ class LiveLoader(KeyLoader):
         failed = {e.key: each.reply for e, each in zip(entries, answers, strict=True) if each.reply != b"OK"}
         self._journal.forget_keys(db, new.intersection(failed))
         own = {key for key, why in failed.items() if not isinstance(why, ReplyError) or why.code == "BUSYKEY"}
+        if gone := await self._target.gone(db, own):
+            self._journal.record_keys(db, gone)
+            return await self._write(slots, entries, db)
         if own and self._replaces_own:
             self._take_over(db, own)
             return await self._write(slots, entries, db)
