@@ -5,6 +5,7 @@ The default user and ctl's own are never changed, because ctl and the cluster's 
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
@@ -19,6 +20,9 @@ from ctl.plan.users import shared
 from ctl.snapshot import Address, server_name
 from ctl.sources.plan.origin import DataSource
 from ctl.text import listed
+
+_is_misread = re.compile(r"\N{REPLACEMENT CHARACTER}|[^\S ]").search
+"""Finds what decoding has changed in ACL LIST, and white space that would split a rule in two."""
 
 
 async def source_users(
@@ -92,7 +96,9 @@ async def copy_users(
     for name, rules in users.items():
         is_login = name in logins
         is_other = name in there and there[name] != {user_digest(rules)}
-        if is_other and (is_login or existing == "skip"):
+        if _is_misread(f"{name} {rules}"):
+            outcome.skipped[f"ACL user {name}"] = "it has bytes that are not UTF-8, or unusual white space"
+        elif is_other and (is_login or existing == "skip"):
             why = "ctl or the replicas log in with it" if is_login else "the cluster has another"
             outcome.notes.append(f"The ACL user {name} was skipped: {why}.")
         elif is_other and existing == "refuse" and name not in outcome.users:

@@ -306,3 +306,31 @@ def test_a_filter_that_splits_a_compaction_rule_is_reported(source: Side, target
     command = ("import", source.address, "--addr", target.address, "--replace", "--exclude", "sum*")
     assert "compaction" in ctl(*command, "--cutover", "--dry-run", status=1)
     ctl(*command, "--live", "--dry-run")
+
+
+@pytest.mark.parametrize("is_known", [False, True])
+@pytest.mark.parametrize("end", ["expires", "is deleted"])
+def test_a_key_that_a_client_no_longer_has_is_no_conflict(
+    is_known: bool, end: str, source: Side, target: Side
+) -> None:
+    """Import mode holds back the removal of an expired key."""
+    if is_known:
+        target.call("SET", "a", "ours")
+    with Import(source.address, target, "--live") as running:
+        running.catch_up(source)
+        target.call("SET", "a", "ours")
+        target.call("PEXPIRE", "a", 1) if end == "expires" else target.call("DEL", "a")
+        wait_until(lambda: not target.call("EXISTS", "a"))
+        source.call("RPUSH", "a", "theirs")
+        running.stop()
+    assert (target.call("LRANGE", "a", 0, -1), target.call("TTL", "a")) == ([b"theirs"], -1)
+
+
+@pytest.mark.parametrize("pattern", [b"~caf\xe9:*", "~a\N{NO-BREAK SPACE}allkeys".encode()])
+def test_a_user_is_not_copied_with_other_rules(pattern: bytes, start: Any, target: Side, ctl: Any) -> None:
+    server = start("redis-server")
+    server.execute_command("ACL", "SETUSER", "odd", "on", "nopass", "+get", pattern)
+    command = ("import", server.address, "--addr", target.address, "--users", "--yes")
+    for options in (["--dry-run"], []):
+        assert "ACL user odd" in ctl(*command, *options, status=1)
+    assert target.nodes[0].call("ACL", "GETUSER", "odd") is None
