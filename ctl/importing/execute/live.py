@@ -59,6 +59,7 @@ from ctl.importing.plan import RESUME, History
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
+from ctl.sources.execute.pauses import without_transactions
 from ctl.sources.plan.origin import STALE, DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.plan import Difference
@@ -561,6 +562,10 @@ class SyncSession:
     async def _close_source(self, settle: Callable[[], Awaitable[list[Difference]]]) -> list[Difference]:
         """Returns the differences that `settle` finds during the pause. With any, the sources stay open."""
         await self._wait_for_short_lag()
+        async with without_transactions(self._control, self.origin.snapshot, self._order.pause_s):
+            return await self._pause_and_refuse(settle)
+
+    async def _pause_and_refuse(self, settle: Callable[[], Awaitable[list[Difference]]]) -> list[Difference]:
         started = trio.current_time()
         self._set_ending(True)
         self._job.writes = writes = SourceWrites(self._control, self.origin.nodes, self.origin.replicas)

@@ -18,6 +18,7 @@ from ctl.snapshot import Address
 from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source
 from ctl.sources.execute.losses import noting_losses
+from ctl.sources.execute.pauses import without_transactions
 from ctl.sources.plan.origin import STALE, DataSource, is_keydb, is_stale
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
@@ -182,14 +183,16 @@ async def _settle(comparison: Comparison, pause_s: float | None) -> None:
     if pause_s is None or comparison.is_settled:
         return
     source = comparison.source
-    try:
-        await source.on_each(
-            lambda node: source.call(node, "CLIENT", "PAUSE", round(pause_s * 1000), "WRITE")
-        )
-        await comparison.settle()
-    finally:
-        with trio.move_on_after(UNPAUSE_S, shield=True), suppress(CtlError):  # the pause also ends by itself
-            await source.on_each(lambda node: source.ask(node, [("CLIENT", "UNPAUSE")]))
+    snapshot = source.snapshot if isinstance(source, ClusterReader) else None
+    async with without_transactions(source.fleet, snapshot, pause_s):
+        try:
+            await source.on_each(
+                lambda node: source.call(node, "CLIENT", "PAUSE", round(pause_s * 1000), "WRITE")
+            )
+            await comparison.settle()
+        finally:
+            with trio.move_on_after(UNPAUSE_S, shield=True), suppress(CtlError):  # it also ends by itself
+                await source.on_each(lambda node: source.ask(node, [("CLIENT", "UNPAUSE")]))
 
 
 async def _replica_caught_up(primary: ServerReader, replica: ServerReader) -> None:

@@ -47,7 +47,7 @@ class ServerReader:
         self.timeout_s = timeout_s
         self.is_shoal = False
         self.has_expiretime = True
-        self._fleet = fleet
+        self.fleet = fleet
         self._clock_offset_ms = 0
         self._database_count = 0
         self._prelude: list[Command] = []
@@ -89,7 +89,7 @@ class ServerReader:
     async def _exchange(self, node: Address, db: int, request: bytes, count: int) -> list[Any]:
         request = b"".join([*map(encode_command, self._prelude), request])
         try:
-            client = await self._fleet.client(node, db=db)
+            client = await self.fleet.client(node, db=db)
             replies = await client.exchange(request, len(self._prelude) + count, self.timeout_s)
         except LinkError as error:
             raise NodeLostError(str(error), hint_for(error.reason)) from error
@@ -175,12 +175,12 @@ class ClusterReader(ServerReader):
 
     def _learn(self, snapshot: ClusterSnapshot) -> None:
         self.snapshot = snapshot
-        self._routes = SlotRouter(self._fleet, snapshot, lambda: None, patience_s=self.timeout_s)
+        self._routes = SlotRouter(self.fleet, snapshot, lambda: None, patience_s=self.timeout_s)
         owners = (member for member in snapshot.primaries if member.line.slots)
         self.nodes = tuple(member.address for member in owners if member.address) or self.nodes
 
     async def _refresh(self) -> None:
-        self._learn(await gather(self._fleet, [view.address for view in self.snapshot.views]))
+        self._learn(await gather(self.fleet, [view.address for view in self.snapshot.views]))
 
     async def on_each(self, read: Callable[[Address], Awaitable[Any]]) -> dict[Address, Any]:
         deadline = trio.current_time() + self.timeout_s
@@ -233,10 +233,10 @@ class ClusterReader(ServerReader):
                 if (member := self.snapshot.member(node_id)) is None or (node := member.address) is None:
                     continue
                 try:
-                    if cursor.enter(await ask(self._fleet, node, "server")):
+                    if cursor.enter(await ask(self.fleet, node, "server")):
                         await self._scan_node(node, wants, on_wanted if node_id in visited else on_keys)
                         visited.add(node_id)
-                        cursor.leave(await ask(self._fleet, node, "server"))
+                        cursor.leave(await ask(self.fleet, node, "server"))
                         deadline = trio.current_time() + self.timeout_s
                 except (NodeLostError, LinkError, ReplyError) as error:
                     cursor.abandon()

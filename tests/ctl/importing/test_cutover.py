@@ -12,12 +12,13 @@ from typing import Any
 
 import pytest
 import trio
-from redis import Redis
+from redis import Connection, Redis
 from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
+from ctl.execute.fleet import Fleet
 from ctl.importing.execute.cutover import REFUSING, SourceWrites
-from shoal.testing import Node
+from shoal.testing import Cluster, Node
 from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.extended
@@ -229,3 +230,38 @@ def test_a_failed_cutover_does_not_undo_another(
     with pytest.raises(ResponseError, match="Not enough good replicas"):
         source.set("a", 1)
     assert "still accepts writes" not in said
+
+
+@pytest.mark.parametrize("first", ["INCR", "GET"])
+def test_a_transaction_across_shards_does_not_hold_up_the_pause(
+    first: str, target: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It begins when only the shard that it reserves last is paused."""
+    call, is_paused = Fleet.call, trio.Event()
+
+    async def one_by_one(fleet: Fleet, node: Any, *args: Any, **options: Any) -> Any:
+        if args[:2] == ("CLIENT", "PAUSE") and str(node) == owners[keys[0]].address:
+            await is_paused.wait()
+            client.send_packed_command(
+                client.pack_commands([["MULTI"], [first, keys[0]], ["INCR", keys[1]], ["EXEC"]])
+            )
+            for each in 20 * [*owners.values()]:  # round trips, in which the transaction gets ahead
+                each.call("PING")
+        reply = await call(fleet, node, *args, **options)
+        if args[:2] == ("CLIENT", "PAUSE"):
+            is_paused.set()
+        return reply
+
+    config = {"repl-diskless-sync-delay": 0, "cluster-proxy-timeout": 200_000}  # reservations outlast ctl
+    with Cluster(shards=2, replicas=0, proxy=True, config=config) as source:
+        owners = {key: source.primary_of(key) for key in "ab"}
+        keys = sorted(owners, key=lambda key: owners[key].call("CLUSTER", "MYID"))
+        client = Connection(port=source.proxy_port)
+        monkeypatch.setattr(Fleet, "call", one_by_one)
+        try:
+            target("import", source.nodes[0].address, "--cutover", "--yes")
+            assert [client.read_response() for _ in range(3)] == [b"OK", b"QUEUED", b"QUEUED"]
+            with pytest.raises(ResponseError, match="NOREPLICAS"):
+                client.read_response()
+        finally:
+            client.disconnect()
