@@ -44,6 +44,8 @@ LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a bina
 KEEP_EXPIRED = ("import-mode", "yes")
 """For a temporary node: the cluster's clock decides what has expired, not this machine's."""
 _END_MARK = re.compile(rb"[0-9a-f]{40}")
+_EXPIRING = frozenset({b"expire", b"pexpire", b"hexpire", b"hpexpire"})
+_NOT_POSITIVE = re.compile(rb"0|-[1-9]\d*")
 _DROPPED = IGNORED - {b"script"}
 PACKED = {
     b"\x1f\x8b": "gunzip",
@@ -297,9 +299,23 @@ class _FileChecker:
         if self._selected != self._selected_in_aof:
             self._selected_in_aof = self._selected
             self._aof.write(encode_command([b"SELECT", self._selected]))
-        self._aof.write(encode_command(argv))
+        self._aof.write(encode_command(_as_propagated(name, argv)))
         self.commands[name] += 1
         self.databases |= databases(argv, self._selected)
+
+
+def _as_propagated(name: bytes, argv: Argv) -> Argv:
+    """A TTL that is not positive deletes at once. Servers write that as a deletion, since nothing expires
+    in a replay, but a file for `redis-cli --pipe` may have it as it is.
+    """
+    if name in _EXPIRING and len(argv) >= 3 and _NOT_POSITIVE.fullmatch(argv[2]):
+        if not name.startswith(b"h") and len(argv) == 3:
+            return b"DEL", argv[1]
+        fields = argv[5:]
+        has_no_condition = [each.lower() for each in argv[2:5]] == [b"0", b"fields", b"%d" % len(fields)]
+        if name.startswith(b"h") and has_no_condition:
+            return b"HDEL", argv[1], *fields
+    return argv
 
 
 def _is_end_mark(path: Path, offset: int) -> bool:
