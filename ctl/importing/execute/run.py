@@ -51,7 +51,7 @@ from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
 from ctl.sources.execute.hints import require_data_server
 from ctl.sources.execute.losses import PossibleLoss, noting_losses
-from ctl.sources.plan.origin import DataSource, is_keydb, is_stale
+from ctl.sources.plan.origin import DataSource, databases_to_scan, is_keydb, is_stale
 from ctl.text import count, name_of
 from ctl.verify.execute.reading import read_index
 from ctl.verify.execute.run import VerifyOptions, verify_server
@@ -131,6 +131,11 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         primary = Address(info["master_host"], int(info["master_port"]))
         raise PlanError(
             f"{node} is a replica, but a cut-over must stop writes on the primary", f"Import from {primary}."
+        )
+    if order.follows and not order.scans and info.get("slave_read_only") == "0":
+        raise PlanError(
+            f"{node} is a writable replica, which does not pass on the writes of its own clients",
+            "Set replica-read-only yes there, import from its primary, or add --scan.",
         )
     node = node.expecting(None)  # a replica that has taken over gets new replication IDs from now on
     counts = keys_by_database(info)
@@ -375,10 +380,10 @@ async def copy_by_scan(
             await functions.load(library)
         info = parse_info(_bulk(await fleet.call(node, "INFO")).decode(errors="replace"))
         require_data_server(node, info)
-        for db, keys in keys_by_database(info).items():
+        for db, keys in databases_to_scan(info).items():
             if (goal := databases.goal(db)) is not None:
                 await copy_database(db, goal)
-            else:
+            elif keys:
                 loader.outcome.others[db, "key"] += keys
         if databases.goal(0) == 0:
             await _report_indexes(fleet, node, loader, order)

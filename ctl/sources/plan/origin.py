@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from ctl.plan.optional_types import TypeCount
-from ctl.snapshot import Address, ClusterSnapshot, NodeLine
+from ctl.snapshot import Address, ClusterSnapshot, NodeLine, keys_by_database
 from gossip.slots import slot_in
 
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
@@ -81,6 +81,11 @@ class DataSource:
     def reopening(self) -> str:
         """The ctl command that lets the source accept writes again."""
         return f"ctl cluster import {self.node} --reopen"
+
+
+def databases_to_scan(info: Mapping[str, str]) -> dict[int, int]:
+    """Their numbers of keys. Database 0 is always among them: a hosted server's INFO may list none."""
+    return {0: 0} | keys_by_database(info)
 
 
 def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:

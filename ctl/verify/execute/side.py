@@ -18,9 +18,10 @@ from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Cursor, Scan
 from ctl.execute.steady_time import steady_ms
-from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info, server_name
+from ctl.snapshot import Address, ClusterSnapshot, parse_info, server_name
 from ctl.sources.execute.clocks import AGREEING_MS
 from ctl.sources.execute.hints import require_data_server
+from ctl.sources.plan.origin import databases_to_scan
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
@@ -160,7 +161,7 @@ class ServerReader:
     async def _scan_node(self, node: Address, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
         info = await self._info([], node)
         require_data_server(node, info)
-        for db in filter(wants, keys_by_database(info)):
+        for db in filter(wants, databases_to_scan(info)):
             async for keys in Scan(partial(self.call, node, db=db), SCAN_KEYS):
                 await on_keys(db, keys)
 

@@ -241,3 +241,43 @@ def test_reopening_needs_the_top_of_a_chain(start: Any, ctl: Any) -> None:
         last = start("redis-server", "--replicaof", "127.0.0.1", str(last.port))
         wait_until(lambda last=last: last.info()["master_link_status"] == "up")
     assert "is a replica too" in ctl("import", last.address, "--reopen", "--yes", status=1)
+
+
+def test_a_writable_replica_is_not_followed(start: Any, target: Side, ctl: Any) -> None:
+    primary = start("redis-server")
+    replica = start(
+        "redis-server", "--replicaof", "127.0.0.1", str(primary.port), "--replica-read-only", "no"
+    )
+    wait_until(lambda: replica.info()["master_link_status"] == "up")
+    command = ("import", replica.address, "--addr", target.address, "--dry-run")
+    assert "replica-read-only" in ctl(*command, "--live", status=1)
+    ctl(*command)
+
+
+def test_a_server_whose_info_lists_no_keys_is_not_empty(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def without_keyspace(text: str) -> dict[str, str]:
+        return {name: value for name, value in parse_info(text).items() if name != "db0"}
+
+    for module in ("ctl.importing.execute.run", "ctl.verify.execute.side"):
+        monkeypatch.setattr(f"{module}.parse_info", without_keyspace)
+    source.call("SET", "a", 1)
+    assert "'a': missing" in ctl("verify", source.address, "--addr", target.address, status=1)
+    ctl("import", source.address, "--addr", target.address, "--scan", "--yes")
+    assert target.call("GET", "a") == b"1"
+
+
+def test_a_ttl_of_zero_in_a_file_deletes_at_once(
+    source: Side, target: Side, ctl: Any, tmp_path: Path
+) -> None:
+    lines = (
+        *("RPUSH list old", "EXPIRE list 0", "RPUSH list new"),
+        *("SET count 5", "PEXPIRE count -1", "INCR count"),
+        *("SET kept 1 EX 100", "EXPIRE kept 0 NX", "PERSIST kept"),
+        *("HSET hash a 1 b 2", "HEXPIRE hash 0 FIELDS 1 a", "HINCRBY hash a 5"),
+    )
+    (path := tmp_path / "pipe.resp").write_bytes(b"".join(encode_command(line.split()) for line in lines))
+    ctl("import", str(path), "--addr", target.address, "--yes")
+    reads = ("LRANGE list 0 -1", "GET count", "GET kept", "HMGET hash a b")
+    assert [target.call(*line.split()) for line in reads] == [[b"new"], b"1", b"1", [b"5", b"2"]]
