@@ -178,8 +178,11 @@ def _what(origin: DataSource, mode: Mode) -> str:
             return f"{keys}, from {files}"
         base = f"{count(contents.base_keys, 'key')}, then " if contents.base_keys else ""
         return f"{base}{count(contents.commands, 'command')}, from {files}; the result is {keys}"
+    snapshot = "from a snapshot, consistent at one moment"
+    if len(origin.nodes) > 1:
+        snapshot = "from snapshots that the shards take at different moments"
     how = {
-        "copy": "from a snapshot, consistent at one moment; the source keeps the keys",
+        "copy": f"{snapshot}; the source keeps the keys",
         "scan": "by SCAN and DUMP; writes made meanwhile may be missing; the source keeps the keys",
         "live": "from a snapshot, then every write that follows, until Ctrl-C",
         "cutover": "from a snapshot, then every write that follows; once verified, the source refuses writes",

@@ -11,6 +11,7 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
 from ctl.importing.plan import History, lost_data, plan_import, possible_loss
 from ctl.plan.steps import PlanError
+from ctl.snapshot import Address
 from ctl.sources.plan.origin import DataSource, has_reset_statistics, is_keydb
 
 THREE = KeySelection(databases=((3, 0),))
@@ -75,6 +76,12 @@ def test_other_databases_have_to_be_chosen(clusters: Any) -> None:
     plan = planned(clusters, origin, THREE)
     assert "5 keys" in plan.lines[0]
     assert plan.risks == ("Left out: 1 other database (0).",)
+
+
+def test_only_one_shard_is_copied_as_of_one_moment(clusters: Any) -> None:
+    for shards in (1, 2):
+        origin = DataSource("there", nodes=tuple(Address("there", port) for port in range(shards)), keys=5)
+        assert ("one moment" in planned(clusters, origin).lines[0]) == (shards == 1)
 
 
 def test_commands_of_files_have_to_be_known_and_harmless() -> None:
