@@ -14,8 +14,8 @@ FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
 OF_SOME_DATABASES = frozenset({"flushdb", "swapdb"})
 _RESETSTAT = "cmdstat_config|resetstat"
 _OF_STREAM = "master_repl_offset", "repl_backlog_histlen", "repl_backlog_size"
-_RECEIVED = "total_net_repl_input_bytes"
-_UNAPPLIED_BYTES = 256 << 10  # what a replica may have received of an incomplete command
+_OF_LINK = _RECEIVED, _READ_OFFSET = "total_net_repl_input_bytes", "slave_read_repl_offset"
+_RESENT_BYTES = 256 << 10  # allows for partial resyncs, which repeat an incomplete command
 STALE = "The source is a replica with no link to its primary, so it may lack data."
 
 
@@ -96,7 +96,7 @@ def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
 
 def counters_in(info: Mapping[str, str]) -> dict[str, str]:
     """The fields of INFO that `calls_in`, `has_reset_statistics` and `has_skipped_writes` read."""
-    others = *_OF_STREAM, _RECEIVED
+    others = *_OF_STREAM, *_OF_LINK
     return {name: value for name, value in info.items() if name.startswith("cmdstat_") or name in others}
 
 
@@ -122,9 +122,12 @@ def has_skipped_writes(before: Mapping[str, str], now: Mapping[str, str]) -> boo
         return False
     if kept_bytes < backlog_bytes:
         return True
-    if _RECEIVED not in now or has_reset_statistics(before, now):
+    if has_reset_statistics(before, now) or not all(
+        name in info for info in (before, now) for name in _OF_LINK
+    ):
         return False
-    return abs(int(now[_RECEIVED]) - int(before[_RECEIVED]) - stream_bytes) > _UNAPPLIED_BYTES
+    then_bytes, now_bytes = (int(info[_RECEIVED]) - int(info[_READ_OFFSET]) for info in (before, now))
+    return abs(now_bytes - then_bytes) > _RESENT_BYTES
 
 
 def is_keydb(info: Mapping[str, str]) -> bool:

@@ -12,7 +12,7 @@ from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, d
 from ctl.importing.plan import History, lost_data, plan_import, possible_loss
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address
-from ctl.sources.plan.origin import DataSource, has_reset_statistics, is_keydb
+from ctl.sources.plan.origin import DataSource, has_reset_statistics, has_skipped_writes, is_keydb
 
 THREE = KeySelection(databases=((3, 0),))
 
@@ -150,6 +150,19 @@ def test_a_reset_shows_on_a_busy_redis_without_subcommands() -> None:
     for now, is_reset in ((reset, True), (before | reset, False)):
         assert has_reset_statistics(before, now) == is_reset
         assert bool(possible_loss([OLD._replace(counters=before)], [OLD._replace(counters=now)])) == is_reset
+
+
+def test_a_large_command_on_its_way_is_no_full_sync() -> None:
+    def info(applied_mb: int, read_mb: int, received_mb: int) -> dict[str, str]:
+        return {
+            **dict.fromkeys(("repl_backlog_size", "repl_backlog_histlen"), str(1 << 20)),
+            "master_repl_offset": str(applied_mb << 20),
+            "slave_read_repl_offset": str(read_mb << 20),
+            "total_net_repl_input_bytes": str(received_mb << 20),
+        }
+
+    assert not has_skipped_writes(info(2, 2, 5), info(10, 14, 17))
+    assert has_skipped_writes(info(2, 2, 5), info(10, 14, 9))
 
 
 def test_a_scan_of_keydb_warns_of_its_ttls_of_members(clusters: Any) -> None:
