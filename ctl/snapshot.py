@@ -158,6 +158,20 @@ class VoterSet:
         return [ids or primaries for ids in (self.ids, self.next) if ids is not None]
 
 
+class ClockOffset(NamedTuple):
+    """The bounds of how far a node's clock is ahead of ctl's. A slow reply widens them."""
+
+    least_ms: int
+    most_ms: int
+
+    @classmethod
+    def of(cls, info: Mapping[str, str], asked_ms: int, answered_ms: int) -> ClockOffset | None:
+        """None if INFO has no time."""
+        if not (time_us := info.get("server_time_usec", "")).isdecimal():
+            return None
+        return cls(int(time_us) // 1000 - answered_ms, int(time_us) // 1000 - asked_ms)
+
+
 @dataclass(frozen=True)
 class NodeView:
     """One node's replies. `address` is where ctl reached it; `lines` is its CLUSTER NODES."""
@@ -166,6 +180,7 @@ class NodeView:
     lines: tuple[NodeLine, ...]
     cluster_info: Mapping[str, str]
     info: Mapping[str, str]
+    clock: ClockOffset | None = field(default=None, compare=False)
 
     @cached_property
     def myself(self) -> NodeLine:

@@ -13,10 +13,12 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.steady_time import steady_ms
 from ctl.plan.clusters import clusters_in
 from ctl.snapshot import (
     OTHER_NODE,
     Address,
+    ClockOffset,
     ClusterSnapshot,
     Expected,
     Member,
@@ -54,6 +56,7 @@ async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
     what the node refused.
     """
     infos = [("INFO", *info_sections), *([("INFO", "cluster")] if info_sections else [])]
+    asked_ms = steady_ms()
     replies = await fleet.pipeline(address, [("CLUSTER", "NODES"), ("CLUSTER", "INFO"), *infos])
     if isinstance(replies[0], ReplyError) and (
         node := behind_proxy(address, replies[-1], secure=fleet.secure)
@@ -64,7 +67,8 @@ async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
             raise LinkError(str(address), f"{PROXY} {error}") from error
     nodes, state, *info = map(reply_text, replies)
     view = NodeView(address, parse_cluster_nodes(nodes), parse_info(state), parse_info("\n".join(info)))
-    return replace(view, address=address.of_node(view.myself.node_id))
+    clock = ClockOffset.of(view.info, asked_ms, steady_ms())
+    return replace(view, address=address.of_node(view.myself.node_id), clock=clock)
 
 
 def behind_proxy(address: Address, info: Reply, *, secure: bool) -> Address | None:

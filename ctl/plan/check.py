@@ -17,6 +17,7 @@ from typing import Literal, TypeAlias
 from ctl.inspection import Inspection
 from ctl.plan.findings import (
     backups,
+    clocks,
     copies,
     drift,
     imports,
@@ -66,6 +67,7 @@ CHECKS: tuple[Check, ...] = (
     logins.refused_logins,
     streams.stream_errors,
     replication.replica_lag,
+    clocks.clock_skew,
     replication.missing_records,
     replication.replicas_out_of_sync,
     replication.unresolved_elections,

@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from ctl.plan.clocks import require_no_skew
 from ctl.plan.durable import confirmation
 from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
@@ -97,6 +98,8 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
             f"{replica.name} is not in sync with its primary (link {replica.link_state or 'unknown'})",
             "Wait until its link is up, see `ctl cluster status`.",
         )
+    if mode == "graceful":
+        require_no_skew([replica], [primary])
     _require_data(replica, mode)
     return Failover(replica, primary, mode)
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from ctl.plan.change import Restart, Step, TrialStart
+from ctl.plan.clocks import require_no_skew
 from ctl.plan.engines import check_compatible, lacks_voters
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
@@ -29,6 +30,8 @@ def require_health(snapshot: ClusterSnapshot, why: str) -> None:
     if behind:
         whose = "their primaries" if len(behind) > 1 else "its primary"
         raise PlanError(f"{names(behind, 'is')} not in sync with {whose}", "Wait until the link is up.")
+    for primary in snapshot.slot_owners:
+        require_no_skew(snapshot.replicas_of(primary.node_id), [primary])
 
 
 def require_settled_slots(snapshot: ClusterSnapshot) -> None:

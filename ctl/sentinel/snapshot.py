@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from ctl.snapshot import SENTINEL, Address, ClusterSnapshot, Expected, Member, NodeLine, NodeView
+from ctl.snapshot import SENTINEL, Address, ClockOffset, ClusterSnapshot, Expected, Member, NodeLine, NodeView
 from gossip.slots import SlotSet
 
 Fields = Mapping[str, str]
@@ -217,10 +217,12 @@ def servers_of(
     unreachable: Mapping[Address, str],
     primary: Address,
     suspicion: DownServers,
+    between_ms: tuple[int, int] | None = None,
 ) -> ClusterSnapshot:
     """Describes the servers as a cluster of one shard.
 
-    `infos` has the INFO of each server that answered. Every view lists all servers, as sentinels do.
+    `infos` has the INFO of each server that answered, and `between_ms` says when. Every view lists all
+    servers, as sentinels do.
     """
     lines = {at: _line(at, infos.get(at), primary, suspicion) for at in (*infos, *unreachable)}
     views = tuple(
@@ -229,6 +231,7 @@ def servers_of(
             tuple(_own(line) if other == at else line for other, line in lines.items()),
             {"cluster_state": "ok"},
             info,
+            ClockOffset.of(info, *between_ms) if between_ms else None,
         )
         for at, info in sorted(infos.items())
     )

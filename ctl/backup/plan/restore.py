@@ -17,6 +17,7 @@ from ctl.backup.plan.archive.times import format_time
 from ctl.backup.plan.backup import Manifest, OwnedKeyFilter
 from ctl.backup.plan.selection import KeySelection
 from ctl.inspection import user_digest
+from ctl.plan.clocks import require_no_skew
 from ctl.plan.findings.finding import count
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.users import Users
@@ -191,6 +192,7 @@ def plan_restore(
     check_databases(source.databases, databases)
     keys = check_target(snapshot, existing, own_keys)
     targets = [member for member in snapshot.primaries if member.line.slots]
+    require_no_skew(targets, targets)
     risks = [*source.notes, *at_risk(keys, existing, "backup")]
     if keys and source.nodes and not any(member.node_id in source.nodes for member in snapshot.members):
         risks.append("The backup is of another cluster.")

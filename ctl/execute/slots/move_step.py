@@ -38,6 +38,7 @@ from ctl.execute.slots.slot_move import (
 from ctl.execute.slots.targets import require_begun, require_clear_targets, require_no_other_keys
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
+from ctl.plan.clocks import require_no_skew
 from ctl.plan.progress import MoveProgress
 from ctl.plan.unsharded import databases_in
 from ctl.snapshot import ClusterSnapshot, Member
@@ -185,9 +186,11 @@ class MoverSelector:
         giver, taker = (move.target, move.source) if self._backward else (move.source, move.target)
         owner = self._context.primary(snapshot, taker).node_id
         if left := self._left(snapshot, move):
-            route = route_between(snapshot, self._context.primary(snapshot, giver).node_id, owner)
+            source = self._context.primary(snapshot, giver)
+            require_no_skew([self._context.primary(snapshot, taker)], [source])
+            route = route_between(snapshot, source.node_id, owner)
             if self._resumed:  # otherwise the start of the change has checked this
-                await self._require_no_other_keys(self._context.primary(snapshot, giver), left, giver)
+                await self._require_no_other_keys(source, left, giver)
             ends = (route.source, route.target)
             # An atomic import fails rather than evict, so a cache that is meant to evict gets single keys.
             evicts = self._context.ignore_maxmemory and may_evict(snapshot, owner)

@@ -10,6 +10,7 @@ from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import EXIT_FAILED, CtlError
 from ctl.execute.gather import require_own_addresses
 from ctl.execute.rolling import lacking
+from ctl.plan.clocks import skew
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
 from ctl.render.console import say
@@ -35,7 +36,7 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
     The sentinels choose the replica: the lowest replica-priority first, then the one with the most data. If
     the primary is up and any sentinel runs Shoal, the primary hands over and no write is lost. Without a
     hand-over, ctl warns. It asks for a confirmation if no sentinel runs Shoal, if a replica has skipped
-    writes, or if the primary is down and a replica has not synced with it.
+    writes or its clock is ahead, or if the primary is down and a replica has not synced with it.
     """
     where = sentinel_target(options)
     snapshot = run(lambda: look(where.watch))
@@ -59,7 +60,9 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
     incomplete = [text for each in snapshot.candidates if (text := lacking(snapshot.servers, each.node_id))]
     for text in incomplete:
         warn(f"{text}. If it is promoted, those writes are lost.")
-    if incomplete or (is_down and snapshot.unsynced) or not hands_over(leader):
+    if skewed := skew(snapshot.candidates, [primary]):
+        warn(f"{skewed.ahead.name} would expire keys early: {skewed}.")
+    if incomplete or skewed or (is_down and snapshot.unsynced) or not hands_over(leader):
         confirm(f"Replace {primary.name}?", yes=yes, as_json=as_json)
         if not yes and (now := run(lambda: look(where.watch)).primary).address != primary.address:
             raise CtlError(f"{now.name} has taken over meanwhile, so nothing was done")

@@ -11,6 +11,7 @@ from typing import Self
 from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import hint_for, nobody_answers
+from ctl.execute.steady_time import steady_ms
 from ctl.sentinel.snapshot import (
     DownServers,
     Fields,
@@ -66,10 +67,12 @@ class SentinelConnections:
         the primary.
         """
         views, silent = await self.look_at_watchers()
+        asked_ms = steady_ms()
         infos, unreachable = await self._ask_servers(views)
         if not infos:
             raise nobody_answers(unreachable, PROGRAM)
-        servers = servers_of(infos, unreachable, primary_address(views), DownServers.of(views))
+        between_ms = asked_ms, steady_ms()
+        servers = servers_of(infos, unreachable, primary_address(views), DownServers.of(views), between_ms)
         return SentinelSnapshot(self._name, views, silent, servers)
 
     async def look_at_watchers(self) -> tuple[tuple[SentinelView, ...], dict[Address, str]]:

@@ -1,0 +1,41 @@
+"""Compares the nodes' clocks. Expiry times are absolute, so keys expire early on a node that is ahead."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ctl.plan.steps import PlanError
+from ctl.snapshot import Member
+from ctl.text import span
+
+TOLERANCE_MS = 10_000
+SET_CLOCKS = "Set the clocks of the nodes' machines, for example with NTP."
+
+
+class Skew(NamedTuple):
+    """The clock of `ahead` is at least `by_ms` ahead of that of `behind`."""
+
+    ahead: Member
+    behind: Member
+    by_ms: int
+
+    def __str__(self) -> str:
+        return f"the clock of {self.ahead.name} is {span(self.by_ms / 1000)} ahead of {self.behind.name}'s"
+
+
+def skew(takers: Iterable[Member], givers: Iterable[Member]) -> Skew | None:
+    """The largest lead of a taker over a giver; None unless it certainly exceeds the tolerance."""
+    least = {each: each.view.clock.least_ms for each in takers if each.view and each.view.clock}
+    most = {each: each.view.clock.most_ms for each in givers if each.view and each.view.clock}
+    if not (least and most):
+        return None
+    ahead, behind = max(least, key=least.__getitem__), min(most, key=most.__getitem__)
+    by_ms = least[ahead] - most[behind]
+    return Skew(ahead, behind, by_ms) if by_ms > TOLERANCE_MS else None
+
+
+def require_no_skew(takers: Iterable[Member], givers: Iterable[Member]) -> None:
+    """Raises PlanError if keys of a giver would expire early on a taker."""
+    if found := skew(takers, givers):
+        raise PlanError(f"{found}, so keys would expire early there", SET_CLOCKS)
