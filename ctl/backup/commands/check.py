@@ -54,7 +54,8 @@ def files_of(where: Path, store: ObjectStore) -> Iterator[Path]:
     if not store.fetch:
         raise UsageError(f"the files of {where.name} are in a store", HINTS["fetch"])
     with partial_directory(where) as copy:
-        run(partial(store.get, where.name, copy, taken.manifest if taken else None), ends=ENDS)
+        name, manifest = (taken.store_name, taken.manifest) if taken else (where.name, None)
+        run(partial(store.get, name, copy, manifest), ends=ENDS)
         yield copy
 
 
@@ -65,7 +66,7 @@ def _saved(where: Path) -> SavedBackup:
 def _is_elsewhere(folder: Path, taken: SavedBackup, store: ObjectStore) -> bool:
     """Asks the store too, since the record may have been lost."""
     return not is_here(folder, taken) and (
-        taken.record.stored or run(partial(store.manifest_of, taken.name), ends=ENDS) == taken.manifest
+        taken.record.stored or run(partial(store.manifest_of, taken.store_name), ends=ENDS) == taken.manifest
     )
 
 
@@ -170,7 +171,7 @@ def check_folder(
     as damaged if the store still returns another, or an outage would block restores.
     """
     backups, is_complete = read_all(folder)[0], True
-    stored = [each.name for each in reversed(backups) if each.record.stored]
+    stored = [each.store_name for each in reversed(backups) if each.record.stored]
     for where in (folder / each.name for each in backups):
         if (record := _record_of(where)) is None:
             continue

@@ -85,7 +85,7 @@ class RestoreTest:
                 if taken.record.stored:
                     directory = stack.enter_context(partial_directory(directory))
                     with _reading_upload(folder, taken):
-                        await self.store.get(taken.name, directory, taken.manifest)
+                        await self.store.get(taken.store_name, directory, taken.manifest)
                         await trio.to_thread.run_sync(verify, directory, taken.manifest)
                 compared = await try_restore(directory, taken.manifest, self.server, on_progress)
             except (trio.Cancelled, StoppedByUserError):
@@ -178,7 +178,7 @@ async def add_backup(
         added.notes += [f"Removed {path}, left by an interrupted run." for path in left]
         added.notes += [f"Damaged, and left alone: {each}." for each in damaged]
         series = series_of([*there, SavedBackup(name, added.manifest)], added.manifest.nodes)
-        checked = {name} if schedule.test else _unstored(series)
+        checked = {name} if schedule.test else _trusted_uploads(series, schedule.store)
         if schedule.store.store:
             series = [await _store(each, schedule, on_progress) for each in series]
             if failure := series[0].record.failure:
@@ -213,13 +213,18 @@ async def _free_name(schedule: Schedule) -> str:
     return name_at(now_ms, taken)
 
 
-def _unstored(series: Sequence[SavedBackup]) -> set[str]:
-    return {each.name for each in series if not each.record.stored}
+def _trusted_uploads(series: Sequence[SavedBackup], store: ObjectStore) -> set[str]:
+    """The backups that need not be read back after this run's upload.
+
+    A repeated upload is read back if possible: a command may skip a damaged file of the right size.
+    """
+    unstored = (each for each in series if not each.record.stored)
+    return {each.name for each in unstored if not (each.record.stored_as and store.fetch)}
 
 
 async def _move_to_store(series: Sequence[SavedBackup], schedule: Schedule) -> list[str]:
     """Returns notes. Raises CtlError."""
-    checked = set() if schedule.test else _unstored(series)
+    checked = set() if schedule.test else _trusted_uploads(series, schedule.store)
     stored = [await _store(each, schedule, lambda _: None) for each in series if schedule.store.store]
     return await _drop_stored(stored, schedule, checked)
 
@@ -293,7 +298,7 @@ async def _store(taken: SavedBackup, schedule: Schedule, on_progress: OnProgress
             await store.require_copy(taken.name, folder / taken.name / MANIFEST)
     except CtlError as error:
         raise CtlError(error.text, f"{error.hint} {LEFT}".strip()) from error
-    stored = replace(taken, record=replace(taken.record, stored=True))
+    stored = replace(taken, record=replace(taken.record, stored=True, stored_as=taken.name))
     write_record(folder / taken.name, stored.record)
     return stored
 
@@ -310,7 +315,7 @@ async def _drop_stored(series: Sequence[SavedBackup], schedule: Schedule, checke
         if each.name not in checked and any((folder / each.name).glob("shard-*.rdb")):
             try:
                 with _reading_upload(folder, each):
-                    await schedule.store.check(folder / each.name, each.manifest)
+                    await schedule.store.check(folder, each)
             except CtlError as error:
                 notes.append(f"{each.name} stays here until the store has it: {error.text}")
                 continue

@@ -124,7 +124,7 @@ def _read_backup(directory: Path) -> SavedBackup:
 def read_record(directory: Path) -> BackupStatus:
     """Whether the backup was stored and tested; without a record it was neither. Raises BackupError."""
     try:
-        fields = {"passed_before": False} | json.loads((directory / RECORD).read_bytes())
+        fields = {"passed_before": False, "stored_as": ""} | json.loads((directory / RECORD).read_bytes())
         return BackupStatus(*(kind(fields[name]) for name, kind in _FIELDS.items()))
     except FileNotFoundError:
         return BackupStatus()
@@ -135,7 +135,7 @@ def read_record(directory: Path) -> BackupStatus:
         raise BackupError(f"{directory / RECORD} is damaged ({error})", hint) from error
 
 
-_FIELDS = {"stored": bool, "tested_at": str, "failure": str, "passed_before": bool}
+_FIELDS = {"stored": bool, "tested_at": str, "failure": str, "passed_before": bool, "stored_as": str}
 
 
 def write_record(directory: Path, record: BackupStatus) -> None:
@@ -166,7 +166,7 @@ async def check_backup(folder: Path, taken: SavedBackup, store: ObjectStore) -> 
                 verify, folder / taken.name, taken.manifest, lambda _: trio.from_thread.check_cancelled()
             )
         elif store.fetch:
-            await store.check(folder / taken.name, taken.manifest)
+            await store.check(folder, taken)
     except BackupError as error:
         if was_here and not is_here(folder, taken):
             raise  # another run has moved it to the store

@@ -24,6 +24,7 @@ import trio
 
 from ctl.backup.execute.files import DiskFullError, partial_directory, read_manifest, verify_file, write_error
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, from_json
+from ctl.backup.plan.series import SavedBackup
 from ctl.errors import CtlError, UsageError
 from ctl.execute.shell import run_shell
 
@@ -108,17 +109,18 @@ class ObjectStore:
             await self.get_file(name, shard.file, directory / shard.file)
         return manifest
 
-    async def check(self, backup: Path, manifest: Manifest) -> None:
-        """Reads the stored copy of `backup` one file at a time, wherever there is room.
+    async def check(self, folder: Path, taken: SavedBackup) -> None:
+        """Reads the stored copy of a backup one file at a time, wherever there is room.
 
         Raises BackupError if it differs, or another CtlError.
         """
+        backup, manifest = folder / taken.name, taken.manifest
         size_bytes = max(shard.size_bytes for shard in manifest.shards)
-        has_room = _has_room(backup.parent, size_bytes)
+        has_room = _has_room(folder, size_bytes)
         with partial_directory(backup) if has_room else scratch_directory(size_bytes) as directory:
-            await self._get_manifest(backup.name, directory, manifest)
+            await self._get_manifest(taken.store_name, directory, manifest)
             for shard in manifest.shards:
-                await self.get_file(backup.name, shard.file, path := directory / shard.file)
+                await self.get_file(taken.store_name, shard.file, path := directory / shard.file)
                 await trio.to_thread.run_sync(
                     verify_file, path, shard, lambda _: trio.from_thread.check_cancelled()
                 )

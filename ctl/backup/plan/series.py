@@ -49,15 +49,18 @@ class BackupStatus:
     `stored`: a command has copied the files to a store, so the local files are eventually removed.
     `tested_at`: the time of the test restore. `failure` says what went wrong; empty if nothing did.
     `passed_before`: it passed a test before the last check.
+    `stored_as`: its name at the last upload; empty if there was none, or an earlier release made it.
     """
 
     stored: bool = False
     tested_at: str = ""
     failure: str = ""
     passed_before: bool = False
+    stored_as: str = ""
 
     def after_check(self, failure: str, tested_at: str = "") -> BackupStatus:
-        return BackupStatus(self.stored, tested_at, failure, self.passed or self.passed_before)
+        passed_before = self.passed or self.passed_before
+        return replace(self, tested_at=tested_at, failure=failure, passed_before=passed_before)
 
     @property
     def passed(self) -> bool:
@@ -75,6 +78,11 @@ class SavedBackup:
     name: str
     manifest: Manifest
     record: BackupStatus = BackupStatus()
+
+    @property
+    def store_name(self) -> str:
+        """Renaming its directory renames nothing in the store."""
+        return self.record.stored_as or self.name
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +130,8 @@ def name_at(started_ms: int, there: Iterable[str]) -> str:
 
 def prunable(series: Sequence[SavedBackup]) -> list[SavedBackup]:
     """Those with a name of `name_at`. The copy of a stored backup has no files, so its original stays too."""
-    own = [each for each in series if re.fullmatch(r"\d{4}-\d\d-\d\dT\d{6}Z(-\d+)?", each.name)]
+    dated = (each for each in series if re.fullmatch(r"\d{4}-\d\d-\d\dT\d{6}Z(-\d+)?", each.name))
+    own = [each for each in dated if each.name == each.store_name]
     copied = [each.manifest for each in series if each.record.stored and each not in own]
     return [each for each in own if each.manifest not in copied]
 

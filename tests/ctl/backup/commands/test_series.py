@@ -371,3 +371,28 @@ def test_a_remove_command_that_never_works_keeps_every_backup_listed(source: Any
     for keep in ("1", "1", "9"):
         assert "the command to remove" in source("backup", *options, "false", "--keep-last", keep, status=1)
     assert backups(folder) == backups(store)
+
+
+def test_a_repeated_upload_is_read_back(source: Any, tmp_path: Path) -> None:
+    """As with rclone and WebDAV, the command skips a file that the store seems to have."""
+    folder, store = tmp_path / "backups", tmp_path / "store"
+    options = ("backup", str(folder), "--keep-last=9", f"--fetch-with={GET.format(store)}", "--store-with")
+    damages = f"{PUT.format(store)} && printf X | dd of=$(ls {store}/*/shard-00.rdb) conv=notrunc"
+    source(*options, damages, "--test-restore", status=1)
+    [first] = backups(folder)
+    skips = f'test -e "{store}/$BACKUP_NAME" || {{ {PUT.format(store)}; }}'
+    assert f"{first} stays here" in source(*options, skips)
+    source(*options, PUT.format(store))
+    assert backups(folder / first) == ["manifest.json", "record.json"]
+    source("backup", "--verify", str(folder), "--fetch-with", GET.format(store))
+
+
+@pytest.mark.parametrize("name", ["before-the-upgrade", "2020-01-01T000000Z"])
+def test_a_stored_backup_can_be_renamed(source: Any, tmp_path: Path, name: str) -> None:
+    folder, store = tmp_path / "backups", tmp_path / "store"
+    fetch = f"--fetch-with={GET.format(store)}"
+    options = ("--keep-last=1", f"--store-with={PUT.format(store)}", f"--remove-with={REMOVE.format(store)}")
+    (folder / take(source, folder, *options, fetch)).rename(folder / name)
+    assert {take(source, folder, *options, fetch), name} == set(backups(folder))
+    source("backup", "--verify", str(folder), "--test-restore", fetch)
+    assert f"{KEYS} keys can be" in source("restore", str(folder / name), "--replace", "--dry-run", fetch)
