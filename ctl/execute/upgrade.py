@@ -41,7 +41,8 @@ from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
 from ctl.execute.rolling import lacking, out_of_service, unwell
 from ctl.execute.settings import current_settings
-from ctl.execute.users import give_users, save, users_of
+from ctl.execute.users import delete_users, give_users, save, users_of
+from ctl.inspection import PAUSE_USER
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
 from ctl.plan.findings.stopped import NOT_RUNNING
@@ -211,25 +212,42 @@ class _NodeUpgrade:
         return written
 
     async def _give_back(self, users: Users, snapshot: ClusterSnapshot) -> None:
-        """Restores the users that were in none of the node's files. If a file has a user, the file wins."""
+        """Restores the users that were in none of the node's files.
+
+        ctl has saved a local node's users, so what differs there is an edit of its file, and stays.
+        """
         member = snapshot.member(self._step.node)
         if member is None or member.view is None:
             return
         node = member.view.address
         there = await users_of(self._context.fleet, node) or {}
-        if changed := [name for name in there if name in users and is_changed(users[name], there[name])]:
+        if missing := {name: rules for name, rules in users.items() if name not in there}:
+            await self._add_unsaved(node, member.server, missing)
+        if users and not self._step.server:
+            await self._undo_loaded(node, member.server, users, there)
+        elif changed := [name for name in there if name in users and is_changed(users[name], there[name])]:
             self._context.note(
                 f"{self._name} loaded different rules for {', '.join(changed)} from its files."
             )
-        if added := [name for name in there if users and name not in users]:
-            self._context.note(
-                f"{self._name} loaded users that it did not have before: {', '.join(added)}. "
-                "If they had been deleted, delete them again, and save that."
-            )
-        missing = {name: rules for name, rules in users.items() if name not in there}
-        if not missing:
-            return
-        await give_users(self._context.fleet, node, member.server, missing)
+
+    async def _undo_loaded(self, node: Address, server: str, users: Users, loaded: Users) -> None:
+        """Takes back what outdated files have granted. They may hold edits instead, so nothing is saved."""
+        fleet, revived = self._context.fleet, sorted(loaded.keys() - users.keys() - {PAUSE_USER})
+        kept = {name: users[name] for name in loaded if name in users and name != PAUSE_USER}
+        changed = await give_users(fleet, node, server, kept)
+        await delete_users(fleet, node, revived)
+        for names, loads, undoes in (
+            (revived, "users that it did not have before:", "deleted"),
+            (changed, "different rules for", "replaced"),
+        ):
+            if names:
+                self._context.note(
+                    f"{self._name} loaded {loads} {', '.join(names)}. ctl {undoes} them, but left its files "
+                    "alone: save its users, or the next restart loads them again."
+                )
+
+    async def _add_unsaved(self, node: Address, server: str, missing: Users) -> None:
+        await give_users(self._context.fleet, node, server, missing)
         names, them = ", ".join(missing), "it" if len(missing) == 1 else "them"
         try:
             await save(self._context.fleet, node)

@@ -59,12 +59,18 @@ async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) ->
 
 
 async def take_users(fleet: Fleet, node: Address, names: Sequence[str]) -> None:
-    """Deletes these users from the node. Raises CtlError."""
+    """Deletes these users from the node, and saves that. Raises CtlError."""
+    if names:
+        await delete_users(fleet, node, names)
+        await save(fleet, node)
+
+
+async def delete_users(fleet: Fleet, node: Address, names: Sequence[str]) -> None:
+    """Leaves the node's files alone. Raises CtlError."""
     if not names:
         return
     try:
         await fleet.call(node, "ACL", "DELUSER", *names)
-        await save(fleet, node)
     except ReplyError as error:
         raise refused(node, "ACL DELUSER", error) from error
     except LinkError as error:

@@ -341,7 +341,8 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
     port = free_run(2)
     ctl("create", *SHARD, "--base-port", str(port), "--server", redis_server_path)
     for each in (port, port + 1):
-        send(each, "ACL SETUSER deleted", "CONFIG REWRITE", "ACL DELUSER deleted")
+        send(each, "ACL SETUSER deleted", "ACL SETUSER limited +@all", "CONFIG REWRITE")
+        send(each, "ACL DELUSER deleted", "ACL SETUSER limited -flushall")
         node(each).execute_command(*ALICE)
     command = (
         f"{program('redis-cli')} -p $NODE_PORT SHUTDOWN NOSAVE; "
@@ -355,6 +356,9 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
         for each in (port, port + 1):
             assert knows_alice(node(each))
             assert "user alice " in (ctl.directory / str(each) / "node.conf").read_text()
+            assert node(each).acl_getuser("deleted") is None
+            assert node(each).acl_getuser("limited")["commands"] == ["-flushall"]
+            assert "user deleted " in (ctl.directory / str(each) / "node.conf").read_text()
     finally:
         for each in (port, port + 1):
             subprocess.run([program("redis-cli"), "-p", str(each), "SHUTDOWN", "NOSAVE"], check=False)
