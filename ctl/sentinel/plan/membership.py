@@ -44,13 +44,17 @@ def plan_removal(snapshot: SentinelSnapshot, name: str) -> Removal:
         for replica in snapshot.replicas:
             if replica.address == leaver.address:
                 require_not_ahead(replica, snapshot.primary)
-        return leaver
-    left = len(snapshot.sentinels) - leaver.answers
-    if left < snapshot.quorum:
+    elif (left := len(snapshot.sentinels) - leaver.answers) < snapshot.quorum:
         raise PlanError(
             f"{leaver.address} is needed: {snapshot.quorum} sentinels have to agree (the quorum), and "
             f"{count(left, 'other', 'answers')}",
             f"Add one first, or lower the quorum: SENTINEL SET {snapshot.name} quorum N, sent to each.",
+        )
+    if snapshot.silent and leaver.address not in snapshot.silent:  # two dead ones must not block each other
+        silent = min(snapshot.silent)
+        raise NoAnswerError(
+            f"the sentinel {silent} does not answer, and would still know {leaver.address}",
+            f"Start it, or remove it first: `ctl sentinel remove {silent}`.",
         )
     return leaver
 

@@ -281,8 +281,10 @@ def test_sentinels_that_missed_a_failover_do_not_undo_it(
         assert client.get("key") == b"value"
 
 
-def test_a_removal_names_the_sentinel_that_missed_it(watched: Any, free_run: Callable[[int], int]) -> None:
+def test_a_removal_needs_every_sentinel(watched: Any, free_run: Callable[[int], int]) -> None:
     made = watched.json("create", *ports_of(free_run), "--replicas=1", "--sentinels=2", "--quorum=1")
     stopped, replica = made["sentinels"][1]["address"], made["servers"][1]["address"]
     watched("stop", stopped)
-    assert f"{stopped} does not answer" in " ".join(watched.json("remove", replica, "--yes")["notes"])
+    assert f"{stopped} does not answer" in watched("remove", replica, "--yes", status=3)
+    watched("remove", stopped, "--yes")
+    assert len(watched.json("remove", replica, "--yes")["servers"]) == 1

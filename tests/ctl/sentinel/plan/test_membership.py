@@ -53,3 +53,8 @@ def test_a_server_with_data_cannot_become_a_replica(watched: Any, info: str, sai
 
 def test_an_empty_server_may_become_a_replica(watched: Any) -> None:
     require_unused(watched().build(), Address("10.0.0.9", 6379), "role:master\nrun_id:abc\n")
+
+
+def test_one_dead_sentinel_does_not_keep_another_from_leaving(watched: Any) -> None:
+    snapshot = watched(sentinels={0: {"primary": {"quorum": "1"}}, 1: None, 2: None}).build()
+    assert not plan_removal(snapshot, "10.0.0.3:26379").answers
