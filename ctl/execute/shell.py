@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Mapping
@@ -21,7 +22,7 @@ async def run_shell(
     """Runs a shell command.
 
     Raises CtlError unless the command succeeds in time. The error starts with `what` and ends with the
-    command's last line of output.
+    command's last line of output. A leading tab continues a line, as in rclone's errors.
 
     If the command is stopped, so are its children. With `asks` they are not: it then shares ctl's terminal,
     to prompt for a password.
@@ -37,7 +38,7 @@ async def run_shell(
             deliver_cancel=None if asks else _end_session,
         )
         if done.returncode:
-            lines = done.stdout.decode(errors="replace").strip().splitlines()
+            lines = re.sub(r"\n\t", " ", done.stdout.decode(errors="replace").strip()).splitlines()
             said = lines[-1] if lines else command
             raise CtlError(f"{what} failed with status {done.returncode}: {said}")
         return
