@@ -180,6 +180,8 @@ class DrillRunner:
             for note in await save_state(cluster, nodes, self._fleet):
                 self._records.add(VerdictNote(note))
             await self._require_same_files(cluster)
+        for risk in self._drill.risks if self._drill.kind == "slow-disk" else ():
+            self._records.add(VerdictNote(risk))
         for view in (member.view for member in self._drill.saved_first if member.view):
             await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
         await self._stage("clients write to all shards", self._warm_up())
@@ -419,9 +421,12 @@ def _setup(drill: Drill, opts: DrillOptions) -> DrillSetup:
     members = [member for side in drill.sides for member in side]
 
     def may_be_served(at: int, primary: Member) -> bool:
-        """Whether a side has the majority, and the primary or a replica of it that can take over."""
+        """Whether a side has the majority, and the primary or a replica of it that can take over.
+
+        Without any majority all sides count, or a limit would hold for a cluster that serves nobody.
+        """
         has_copy = any(m is primary or m.line.primary_id == primary.node_id for m in drill.sides[at])
-        return len(drill.sides) == 1 or (at == drill.majority and has_copy)
+        return drill.majority is None or (at == drill.majority and has_copy)
 
     return DrillSetup(
         drill=drill.outline,

@@ -166,7 +166,9 @@ def _plan(
     victims = tuple(named or [member for member in snapshot.primaries if member.line.slots][:1])
     lasts_s = duration_s if duration_s is not None else SLOW_DISK_S
     title = f"delay every sync on {names(victims)} by {sync_delay_ms} ms, for {lasts_s:g} s"
-    return Drill(kind, title, victims, everybody, lasts_s, (), sync_delay_ms)
+    spared = [each for each in victims if each.view and each.view.info.get("aof_enabled") == "0"]
+    risks = (f"{names(spared, 'has')} no AOF, so this drill delays none of its writes.",) if spared else ()
+    return Drill(kind, title, victims, everybody, lasts_s, risks, sync_delay_ms)
 
 
 def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:

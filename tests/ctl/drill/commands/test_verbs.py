@@ -479,3 +479,16 @@ def test_a_slow_disk_delays_writes_that_are_synced(shoal: Drills) -> None:
     [hurt] = [each for each in report["outages"] if each["shard"] == victim]
     assert hurt["longest_ms"] >= 300
     assert "healed" in milestones(report)
+
+
+def test_a_partition_without_a_majority_exceeds_the_limit(ctl: Any, create: Callable[..., int]) -> None:
+    create(2, 0, "--no-voters", "--node-option=enable-debug-command=yes")
+    drills = type(ctl)(ctl.directory, "drill")
+    report = drills.json("partition", "--duration=1", "--max-unavailable-ms=100", *QUICK, status=1)
+    assert all(each["expected"] for each in report["outages"])
+
+
+def test_a_slow_disk_drill_says_that_it_delays_no_write(ctl: Any, create: Callable[..., int]) -> None:
+    create(1, 0, "--node-option=enable-debug-command=yes")
+    report = type(ctl)(ctl.directory, "drill").json("slow-disk", "--duration=0.1", *QUICK)
+    assert "has no AOF" in " ".join(report["notes"])
