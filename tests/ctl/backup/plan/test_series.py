@@ -90,6 +90,11 @@ def test_a_wrong_date_takes_the_place_of_no_real_day(days: int) -> None:
     assert kept([taken(11, START - timedelta(days=365)), *daily(10)], Retention(daily=2)) == [11, 10, 9]
 
 
+def test_dates_that_keep_going_back_keep_at_most_twice_the_days() -> None:
+    series = [taken(number, START - timedelta(days=number)) for number in range(20, 0, -1)]
+    assert kept(series, Retention(daily=3)) == [20, 19, 18, 17, 16, 15]
+
+
 def test_names_are_unique_timestamps() -> None:
     at_ms = round(START.timestamp() * 1000)
     assert name_at(at_ms, []) == "2026-01-01T030000Z"
