@@ -11,7 +11,7 @@ import trio
 
 from ctl.backup.execute.schedule import RETRY_S, Schedule, add_backup, due_in_s, retry_upload
 from ctl.backup.execute.take import BackupRequest
-from ctl.backup.plan.backup import Manifest
+from ctl.backup.plan.backup import UNELECTED, Manifest
 from ctl.backup.render import report as show
 from ctl.backup.render.page import backup_page
 from ctl.commands.common import ENDS, run
@@ -27,8 +27,10 @@ def require_exact(manifest: Manifest, *, as_json: bool) -> None:
         return
     if as_json:
         click.get_current_context().exit(EXIT_FAILED)
+    is_unelected = any(note.startswith(UNELECTED) for note in manifest.notes)
+    risk = "lack confirmed writes" if is_unelected else "hold part of a transaction across shards"
     raise CtlError(
-        "the backup may lack confirmed writes, or may hold part of a transaction across shards",
+        f"the backup may {risk}",
         "It is kept, and can be restored. Its notes say why; take another once that is over.",
     )
 

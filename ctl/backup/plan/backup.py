@@ -18,6 +18,7 @@ from functools import lru_cache
 from typing import Any, TypeAlias
 
 from ctl.errors import CtlError
+from ctl.plan.findings.streams import has_skipped
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import slots_named
@@ -31,6 +32,8 @@ ARCHIVED_UNTIL = "cluster-archived-until"
 """Shoal nodes that have this directive also send search definitions to an archiver."""
 COMPRESSION = "string-compression"
 MANIFEST = "manifest.json"
+UNELECTED = "Confirmed writes may be missing"
+"""How the notes of `unelected` start."""
 TYPE_DEFAULTS = (
     "bf-error-rate", "bf-initial-size", "bf-expansion-factor", "cf-initial-size", "cf-bucket-size",
     "cf-max-iterations", "cf-expansion-factor", "ts-retention-policy", "ts-duplicate-policy",
@@ -193,7 +196,8 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardS
             giver = best_replica(snapshot, primary)
             if giver is None:
                 raise PlanError(
-                    f"{primary.name} has no replica in sync with it", "Leave --from-replicas out."
+                    f"{primary.name} has no replica in sync with it",
+                    "Leave --from-replicas out. `ctl cluster check` says more.",
                 )
         assert giver is not None
         if not giver.reachable:
@@ -207,7 +211,7 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardS
 
 def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member | None:
     able = [r for r in snapshot.replicas_of(primary.node_id) if r.healthy and r.link_state == "up"]
-    return max(able, key=lambda r: r.replication_offset or 0, default=None)
+    return max((r for r in able if not has_skipped(r)), key=lambda r: r.replication_offset or 0, default=None)
 
 
 def opened(snapshot: ClusterSnapshot) -> str | None:
@@ -239,7 +243,7 @@ def changed(before: ClusterSnapshot, after: ClusterSnapshot) -> str | None:
 def unelected(snapshot: ClusterSnapshot) -> list[str]:
     """Notes on the primaries of durable shards that wait for an election. Their data may be outdated."""
     return [
-        f"Confirmed writes may be missing, because {member.name} is not elected: {member.view.election_wait}"
+        f"{UNELECTED}, because {member.name} is not elected: {member.view.election_wait}"
         for member in snapshot.slot_owners
         if member.view and member.view.election_wait
     ]

@@ -21,6 +21,12 @@ def stream_error(replica: Member) -> str:
     return replica.view.info.get("master_stream_error", "") if replica.view else ""
 
 
+def has_skipped(replica: Member) -> bool:
+    """Whether it may lack writes although its link is up."""
+    info = replica.view.info if replica.view else {}
+    return info.get("server_name") != "shoal" and info.get("unexpected_error_replies", "0") != "0"
+
+
 def stream_errors(inspection: Inspection) -> Iterator[Finding]:
     for replica in inspection.snapshot.replicas:
         if replica.view is None:

@@ -18,10 +18,13 @@ import pytest
 from redis import Redis
 from redis.cluster import RedisCluster
 
+from ctl.backup.commands.series import require_exact
 from ctl.backup.execute import series
 from ctl.backup.execute import take as backup
 from ctl.backup.execute.restore import trial as restore_trial
 from ctl.backup.execute.schedule import due_in_s
+from ctl.backup.plan.backup import UNELECTED, Manifest
+from ctl.errors import CtlError
 from ctl.execute import shell
 from ctl.execute.local import cluster as local
 from waiting import wait_until, wait_until_async
@@ -396,3 +399,16 @@ def test_a_stored_backup_can_be_renamed(source: Any, tmp_path: Path, name: str) 
     assert {take(source, folder, *options, fetch), name} == set(backups(folder))
     source("backup", "--verify", str(folder), "--test-restore", fetch)
     assert f"{KEYS} keys can be" in source("restore", str(folder / name), "--replace", "--dry-run", fetch)
+
+
+@pytest.mark.parametrize(
+    ("note", "risk"),
+    [
+        ("Transactions may be in the backup in part", "hold part of a transaction across shards"),
+        (UNELECTED, "lack confirmed writes"),
+    ],
+)
+def test_the_error_of_an_inexact_backup_names_its_cause(note: str, risk: str) -> None:
+    with pytest.raises(CtlError) as raised:
+        require_exact(Manifest("", 0, 0, 0, "c", 1, (), notes=(note,), is_inexact=True), as_json=False)
+    assert raised.value.text == f"the backup may {risk}"

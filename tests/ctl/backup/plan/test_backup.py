@@ -76,6 +76,14 @@ def test_the_source_is_the_primary_or_its_most_advanced_replica(clusters: Any) -
     ]
 
 
+def test_a_replica_that_has_skipped_commands_is_no_source(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    specs[3].info = {"unexpected_error_replies": "1"}
+    assert "has no replica in sync" in refusal(lambda: choose_sources(clusters.build(*specs), replicas=True))
+    specs[3].info["server_name"] = "shoal"  # it has done a full sync since
+    assert len(choose_sources(clusters.build(*specs), replicas=True)) == 3
+
+
 def test_a_backup_that_would_be_incomplete_is_refused(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[1].answers = False
