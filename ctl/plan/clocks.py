@@ -35,6 +35,17 @@ def skew(takers: Iterable[Member], givers: Iterable[Member]) -> Skew | None:
     return Skew(ahead, behind, by_ms) if by_ms > TOLERANCE_MS else None
 
 
+def offset_from_ctl_ms(member: Member, step_ms: int) -> int:
+    """How far its clock is at least ahead of this machine's, or behind if negative; 0 within the tolerance.
+
+    This machine's clock has been set forward by `step_ms` since ctl started.
+    """
+    if member.view is None or (clock := member.view.clock) is None:
+        return 0
+    offset_ms = max(clock.least_ms - step_ms, min(clock.most_ms - step_ms, 0))
+    return offset_ms if abs(offset_ms) > TOLERANCE_MS else 0
+
+
 def require_no_skew(takers: Iterable[Member], givers: Iterable[Member]) -> None:
     """Raises PlanError if keys of a giver would expire early on a taker."""
     if found := skew(takers, givers):

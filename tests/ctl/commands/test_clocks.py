@@ -83,3 +83,14 @@ def test_sentinels_are_asked_for_a_replica_that_is_ahead_only_after_a_confirmati
     clocks.set(port + 1, HOUR_S)
     assert AHEAD in watched("check", status=1)
     assert AHEAD in watched("failover", status=2)
+
+
+def test_a_backup_names_a_wrong_clock_and_tests_only_unexpired_keys(
+    ctl: Any, create: Create, clocks: Clocks, tmp_path: Path
+) -> None:
+    port = create(1, 0, clocks.option)
+    clocks.set(port, -HOUR_S)
+    send(port, "SET session 1 EX 1800")
+    taken = ctl.json("backup", str(tmp_path / "backup"), "--test-restore")
+    assert "min behind ctl's" in " ".join(taken["notes"])
+    assert taken["tested_keys"] == 1

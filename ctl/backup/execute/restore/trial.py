@@ -282,7 +282,7 @@ async def _compare(path: Path, shard: ShardFile, pair: TrialNodes, meter: Transf
                 for at in range(0, len(entries), BATCH_KEYS):
                     batch = entries[at : at + BATCH_KEYS]
                     await _compare_batch(fleet, pair, batch)
-                    compared += len(batch)
+                    compared += len(_unexpired(batch))
                     meter.add(0, len(batch))
         except RdbError as error:
             raise BackupError(f"{path.name} is damaged: {error}") from error
@@ -310,8 +310,12 @@ async def _different(fleet: Fleet, pair: TrialNodes, entries: Sequence[Entry]) -
         others = [entry for entry in asked if not _is_short_string(entry)]
         different += await _unlike(partial(_values, fleet, db, strings), pair, strings)
         different += await _unlike(partial(_digests, fleet, db, others), pair, others)
+    return _unexpired(different)
+
+
+def _unexpired(entries: Sequence[Entry]) -> list[Entry]:
     now_ms = time.time() * 1000
-    return [each for each in different if each.expire_at_ms is None or each.expire_at_ms > now_ms]
+    return [each for each in entries if each.expire_at_ms is None or each.expire_at_ms > now_ms]
 
 
 async def _unlike(
