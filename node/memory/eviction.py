@@ -59,7 +59,6 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Iterator
-from itertools import chain
 from typing import TYPE_CHECKING, Protocol
 
 from node.base.state import StateFlag
@@ -101,6 +100,7 @@ _BATCH_KEYS = 128
 _USE_BYTES = 4  # of a key's LRU/LFU data
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
+_SHARING_GROWTH_BYTES_MIN = 2 << 20
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
@@ -197,7 +197,8 @@ class Eviction:
         self._goes_on = False
         self._databases = context.databases
         self._is_new_copy = True
-        self._compaction: Iterator[bool] | None = chain(self._share_names(), self._compact())
+        self._compaction: Iterator[bool] | None = self._compact()
+        self._sharing: Iterator[bool] = iter(())
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
@@ -239,7 +240,7 @@ class Eviction:
         self.start_afresh()
 
     def _follow_limit(self, limit_bytes: int) -> None:
-        self._is_new_copy = False
+        self._is_new_copy, self._sharing = False, iter(())
         self._set_limit(limit_bytes)
         if limit_bytes and (used_bytes := self._watch.measure().used_bytes) > limit_bytes:
             self._left_bytes = used_bytes - limit_bytes
@@ -338,7 +339,7 @@ class Eviction:
             return
         self._deferred.count_some()
         if self._is_new_copy and self.is_allowed():
-            self._defer_loaded_uses()
+            self._settle_copy()
         if self._compaction is not None and self.is_allowed():
             if next(self._compaction, False):
                 self._go_on_soon()
@@ -368,9 +369,11 @@ class Eviction:
         state.memory_alarm_bytes = counted + wait_bytes if over_bytes > 0 else counted - over_bytes
         self._recheck_after_sending(not_counted_bytes)
 
-    def _defer_loaded_uses(self) -> None:
+    def _settle_copy(self) -> None:
+        """Keeps a start or a promotion from evicting data that has fitted before."""
         self._is_new_copy = False
         self._watch.measure()
+        self._sharing = self._share_names() if any(each.count for each in self._databases) else iter(())
         over_bytes = self._over_bytes(self.not_counted_bytes())
         uses_bytes = _USE_BYTES * sum(each.count for each in self._databases)
         if self._accesses.usage() and 0 < over_bytes <= uses_bytes:
@@ -435,6 +438,9 @@ class Eviction:
             return True
         if self._compaction is not None:
             return True
+        if next(self._sharing, False):
+            self._go_on_soon()
+            return True
         over_bytes = self._over_bytes(not_counted_bytes)
         growth_bytes = over_bytes - self._left_bytes
         over_bytes -= self._purge_for(over_bytes)
@@ -470,11 +476,15 @@ class Eviction:
         return over_bytes
 
     def _share_names(self) -> Iterator[bool]:
-        """Gives hashes their templates if the loaded data does not fit. The first pass may create them."""
-        if templates.usage()[0] and self._over_bytes(self.not_counted_bytes()) > 0:
-            for walk in map(SharingWalk, 2 * [each for each in self._databases if each.count]):
-                while walk.run():
-                    yield True
+        """Gives a copy's hashes their templates, before it first evicts. The first pass may create them.
+
+        It gives up if memory grows meanwhile.
+        """
+        until_bytes = self._watch.limited_bytes() + max(self._limit_bytes // 50, _SHARING_GROWTH_BYTES_MIN)
+        filled = [each for each in self._databases if each.count] if templates.usage()[0] else []
+        for walk in map(SharingWalk, 2 * filled):
+            while self._watch.limited_bytes() < until_bytes and walk.run():
+                yield True
 
     def _compact(self) -> Iterator[bool]:
         """Frees the remains of old keys. Yields True after each step but the last."""

@@ -124,8 +124,9 @@ def test_deleted_templates_keep_no_others_out_of_a_replay(ready_node, tmp_path, 
         assert (client.dbsize(), client.info()["evicted_keys"]) == (602, 0)
 
 
+@pytest.mark.parametrize("is_replica", [False, True])
 def test_hashes_that_a_replay_leaves_plain_get_their_template_before_any_is_evicted(
-    ready_node, tmp_path
+    ready_node, tmp_path, is_replica
 ) -> None:
     """These hashes stop looking for one, because their first names are unique."""
     files = ("--dir", str(tmp_path), "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
@@ -140,8 +141,11 @@ def test_hashes_that_a_replay_leaves_plain_get_their_template_before_any_is_evic
         assert data_bytes(client) > limit_bytes + 1_000_000
     node.process.terminate()
     node.process.wait(60)
-    node = ready_node(*files, "--maxmemory", str(limit_bytes), "--maxmemory-policy", "allkeys-random")
+    refusing = ready_node("--requirepass", "unknown", "--dbfilename", "other.rdb")
+    role = ("--replicaof", "127.0.0.1", str(refusing.port)) if is_replica else ()
+    node = ready_node(*files, *role, "--maxmemory", str(limit_bytes), "--maxmemory-policy", "allkeys-random")
     with Redis(port=node.port, socket_timeout=60) as client:
+        client.replicaof("NO", "ONE")
         wait_until(lambda: data_bytes(client) < limit_bytes)
         client.set("other", 1)
         assert (client.dbsize(), client.info()["evicted_keys"]) == (421, 0)
