@@ -24,5 +24,5 @@ cdef inline size_t bucket_of(uint64_t hashed) noexcept nogil:
 
 
 cdef void write_names(char* to, const NameList* listed) noexcept nogil
-cdef const NameList* learn(const NameList* listed, uint64_t identity, size_t score_min) noexcept nogil
+cdef const NameList* learn(const NameList* listed, uint64_t identity, size_t score_min, bint is_loaded) noexcept nogil
 cdef void forget_unions() noexcept nogil

@@ -15,7 +15,8 @@ from libc.string cimport memcpy, memset
 from node.engine.core.items cimport skip_item
 
 cdef enum:
-    UNIONS = 64
+    UNIONS = 1024  # for loaded hashes, whose originals probably had templates
+    CLIENT_UNIONS = 64
     LIVES = 4  # how often a union that was of use is spared when a new one needs its place
     NOWHERE = -1
 
@@ -29,7 +30,7 @@ cdef struct Union:
     char[NAMES_BYTES_MAX] items  # in the order of their arrival
 
 
-cdef Union[UNIONS] _unions
+cdef Union[UNIONS] _unions  # takes memory only as far as it has been used
 cdef size_t _used, _hand
 
 
@@ -40,14 +41,15 @@ cdef void write_names(char* to, const NameList* listed) noexcept nogil:
         to += _bytes_of(listed.names[at])
 
 
-cdef const NameList* learn(const NameList* listed, uint64_t identity, size_t score_min) noexcept nogil:
+cdef const NameList* learn(const NameList* listed, uint64_t identity, size_t score_min, bint is_loaded) noexcept nogil:
     """Merges a list into its union. Returns the union if it has reached `score_min`, else NULL.
 
     The same `identity` twice in a row counts once.
     """
     cdef int16_t[NAMES_MAX] places
-    cdef Union* found = _closest(listed)
-    if found == NULL and (found := _new_union()) == NULL:
+    cdef size_t unions_max = UNIONS if is_loaded else CLIENT_UNIONS
+    cdef Union* found = _closest(listed, unions_max)
+    if found == NULL and (found := _new_union(unions_max)) == NULL:
         return NULL
     if found.identity == identity:
         return NULL
@@ -79,11 +81,11 @@ cdef inline bint _may_have(const Union* merged, Name name) noexcept nogil:
     return merged.buckets[bucket_of(name.hashed) >> 6] >> (bucket_of(name.hashed) & 63) & 1
 
 
-cdef Union* _closest(const NameList* listed) noexcept nogil:
+cdef Union* _closest(const NameList* listed, size_t unions_max) noexcept nogil:
     """The union of this order that lacks the fewest of the names; NULL if all lack half of them."""
     cdef Union* best = NULL
     cdef size_t number, at, missing, fewest = (listed.count + 1) // 2
-    for number in range(_used):
+    for number in range(min(_used, unions_max)):
         at = missing = 0
         while at < listed.count and missing < fewest:
             missing += not _may_have(&_unions[number], listed.names[at])
@@ -112,13 +114,13 @@ cdef bint _has_order_of(const Union* merged, const NameList* listed) noexcept no
     return True
 
 
-cdef Union* _new_union() noexcept nogil:
+cdef Union* _new_union(size_t unions_max) noexcept nogil:
     """NULL if the one whose turn it is to be replaced is spared."""
     global _used, _hand
-    if _used < UNIONS:
+    if _used < unions_max:
         _used += 1
         return _clear(&_unions[_used - 1])
-    _hand = (_hand + 1) % UNIONS
+    _hand = (_hand + 1) % unions_max
     if not _unions[_hand].lives:
         return _clear(&_unions[_hand])
     _unions[_hand].lives -= 1

@@ -113,7 +113,7 @@ cdef const Template* template_for(
         made = _add(&listed)
         unlock(&_mutex)
     elif cover == NULL:
-        made = _infer(&listed, fingerprint.sum, count_max) if learns else NULL
+        made = _infer(&listed, fingerprint.sum, count_max, key_hash == LOADED_KEY) if learns else NULL
         fruitless[0] = fruitless[0] + 1 if made == NULL else 0
     return cover if made == NULL else made
 
@@ -218,11 +218,11 @@ cdef bint _covers(const Template* shared, const NameList* listed) noexcept nogil
     return True
 
 
-cdef const Template* _infer(const NameList* listed, uint64_t sum, size_t count_max) noexcept nogil:
+cdef const Template* _infer(const NameList* listed, uint64_t sum, size_t count_max, bint is_loaded) noexcept nogil:
     """Learns from a list that has no cover, and returns a new one once there is enough evidence."""
     cdef const Template* made = NULL
     lock(&_mutex)
-    cdef const NameList* merged = learn(listed, sum, KEYS_MIN + _crowding() // UNION_WEIGHT)
+    cdef const NameList* merged = learn(listed, sum, KEYS_MIN + _crowding() // UNION_WEIGHT, is_loaded)
     if merged != NULL and merged.count <= count_max:
         made = _add(merged)
     unlock(&_mutex)

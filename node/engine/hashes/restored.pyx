@@ -24,7 +24,7 @@ from node.engine.keyspace.slots cimport table_at
 
 cdef enum:
     NOTES = 1 << 16
-    MISFITS_MAX = 256  # after so many, an offer is only for hashes with all the template's names
+    MISFITS_MAX = 4096  # after so many, an offer is only for hashes with all the template's names
 
 
 cdef struct Note:

@@ -145,12 +145,12 @@ def test_removing_fields_never_makes_a_hash_longer(client, usage):
     assert usage.users == 0
 
 
-@pytest.mark.parametrize("order_count", [2, 24])
+@pytest.mark.parametrize("order_count", [2, 24, 300])
 def test_restored_hashes_with_gaps_get_a_template_for_each_order(client, usage, order_count):
     chance, names = random.Random(1), [b"optional%d" % each for each in range(20)]
     orders = [chance.sample(names, 20) for _ in range(order_count)]
     payloads = []
-    for number in range(2000):
+    for number in range(2000 + 30 * order_count):
         gone = chance.sample(names, 4)
         client.call("HSET", "k", *ones(name for name in orders[number % order_count] if name not in gone))
         payloads.append(client.call("DUMP", "k"))
@@ -158,7 +158,7 @@ def test_restored_hashes_with_gaps_get_a_template_for_each_order(client, usage, 
     templates.purge()
     for number, payload in enumerate(payloads):
         client.call("RESTORE", number, 0, payload)
-    assert usage.users > 1900
+    assert usage.users > 0.95 * len(payloads)
 
 
 @pytest.mark.parametrize("count", [8, 20, 37])
