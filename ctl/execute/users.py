@@ -22,7 +22,7 @@ async def users_of(fleet: Fleet, node: Address) -> dict[str, str] | None:
         raise UnreachableError(str(error)) from error
     if not isinstance(reply, list):
         return None
-    return parse_users(line.decode(errors="replace") for line in reply if isinstance(line, bytes))
+    return parse_users(line.decode(errors="surrogateescape") for line in reply if isinstance(line, bytes))
 
 
 async def shared_users(fleet: Fleet, nodes: Iterable[Address]) -> dict[str, str]:
@@ -50,7 +50,7 @@ async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) ->
         ]
         for name in given:
             rules = arguments_of(understood(wanted[name], server))
-            await fleet.call(node, "ACL", "SETUSER", name, "reset", *rules)
+            await fleet.call(node, "ACL", "SETUSER", *_encoded([name, "reset", *rules]))
     except ReplyError as error:
         raise refused(node, "the other nodes' ACL users", error) from error
     except LinkError as error:
@@ -70,7 +70,7 @@ async def delete_users(fleet: Fleet, node: Address, names: Sequence[str]) -> Non
     if not names:
         return
     try:
-        await fleet.call(node, "ACL", "DELUSER", *names)
+        await fleet.call(node, "ACL", "DELUSER", *_encoded(names))
     except ReplyError as error:
         raise refused(node, "ACL DELUSER", error) from error
     except LinkError as error:
@@ -106,6 +106,10 @@ async def rewrite_config(fleet: Fleet, node: Address, *, is_valkey: bool) -> Non
     for reply in (*queued, *(results if isinstance(results, list) else [results])):
         if isinstance(reply, ReplyError):
             raise reply
+
+
+def _encoded(texts: Iterable[str]) -> list[bytes]:
+    return [text.encode(errors="surrogateescape") for text in texts]
 
 
 def _value(reply: Reply) -> str:

@@ -3,6 +3,8 @@
 Rules use the syntax of ACL SETUSER and of `user` lines, with passwords as hashes. Since Valkey 9.1 they list
 the databases that a user may access, or `alldbs`. Shoal understands these rules but omits `alldbs`; Redis
 does not understand them.
+
+Names and patterns are any bytes but spaces. Those that are not UTF-8 are held as surrogate escapes.
 """
 
 from __future__ import annotations
@@ -17,12 +19,12 @@ Users = Mapping[str, str]
 """Rules by name."""
 _ALL_DATABASES = re.compile(r"(?<=[ (])alldbs(?: |(?=\))|$)")
 _LIMITED = re.compile(r"(?<=[ (])(?:resetdbs|db=\S*)")
-_RULES = re.compile(r"\(.*?\)(?= |$)|\S+")
+_RULES = re.compile(r"\(.*?\)(?= |$)|[^ ]+")
 
 
 def parse_users(lines: Iterable[str]) -> dict[str, str]:
     """Parses ACL LIST or an ACL file; lines that define no user are skipped."""
-    rows = (line.strip().split(" ", 2) for line in lines)
+    rows = (line.strip(" \t\r\n").split(" ", 2) for line in lines)
     return {row[1]: row[2] if len(row) > 2 else "" for row in rows if row[0] == "user" and len(row) > 1}
 
 

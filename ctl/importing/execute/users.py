@@ -21,8 +21,8 @@ from ctl.snapshot import Address, server_name
 from ctl.sources.plan.origin import DataSource
 from ctl.text import listed
 
-_is_misread = re.compile(r"\N{REPLACEMENT CHARACTER}|[^\S ]").search
-"""Finds what decoding has changed in ACL LIST, and white space that would split a rule in two."""
+_is_misread = re.compile(r"[\udc80-\udcff]|[^\S ]").search
+"""Finds bytes that are not UTF-8, and white space that ctl's comparison takes for the end of a rule."""
 
 
 async def source_users(

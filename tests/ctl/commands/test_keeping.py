@@ -197,6 +197,23 @@ def test_a_new_node_gets_shared_state_and_differences_are_reported(
         assert new.config_get("maxmemory")["maxmemory"] == "104857600"
 
 
+def test_patterns_in_any_encoding_reach_a_new_node_and_outlast_a_restart(
+    ctl: Any, free_run: Callable[[int], int]
+) -> None:
+    port = free_run(3)
+    patterns = [b"~caf\xe9:*", "~a\N{NO-BREAK SPACE}allkeys".encode()]
+    ctl("create", *SHARD, "--base-port", str(port))
+    for each in (port, port + 1):
+        with Redis(port=each) as client:
+            client.execute_command("ACL", "SETUSER", "odd", "on", "nopass", "+get", *patterns)
+    for verbs in (["add-node --yes"], ["stop", "start"]):
+        for verb in verbs:
+            ctl(*verb.split())
+        with Redis(port=port + 2) as client:
+            listed = client.execute_command("ACL", "LIST")
+        assert {rule for rule in listed[-1].split(b" ") if rule.startswith(b"~")} == set(patterns)
+
+
 def test_a_new_node_gets_the_settings_or_a_warning_while_a_member_is_dead(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any
 ) -> None:
