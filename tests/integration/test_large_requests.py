@@ -428,6 +428,19 @@ def test_a_command_needs_memory_for_what_it_propagates(ready_node, command):
     assert client.call("SCARD", "set") == client.call("LLEN", "list") == 50_000
 
 
+def test_the_deliveries_of_all_streams_count_together(ready_node):
+    node = ready_node("--save", "")
+    client, keys = node.connect(), range(400)
+    for key in keys:
+        client.call("XGROUP", "CREATE", key, "g", 0, "MKSTREAM")
+        client.call("EVAL", "for i = 1, 400 do redis.call('XADD', KEYS[1], i, 'f', 1) end", 1, key)
+    _limit(node.process.pid, 24 * MB)
+    _error(client.call("SETRANGE", "new", 100 * MB, "v"))  # so that the node looks at its limit again
+    reading = ("XREADGROUP", "GROUP", "g", "c", "COUNT", 400, "STREAMS", *keys, *[">"] * len(keys))
+    assert _error(client.call(*reading)) == NO_MEMORY
+    assert client.call("XPENDING", 0, "g")[0] == 0
+
+
 def test_an_old_look_at_the_free_memory_does_not_count(ready_node):
     node = ready_node("--save", "")
     client = node.connect()

@@ -41,7 +41,7 @@ from node.registry.spec import ACCESS, BLOCKING, READONLY, RO, WRITE, compiled
 
 cdef enum:
     NOT_CLAIMED = -1
-    UNCHECKED_DELIVERIES = 1024
+    UNCOUNTED_DELIVERIES = 512
 
 
 cdef struct Reading:  # the parsed arguments
@@ -376,10 +376,11 @@ cdef int64_t _count_deliveries(Request request, const Reading* asked, const Sour
 
 
 cdef size_t _needed_bytes(Request request, const Reading* asked, const Source* source) noexcept nogil:
-    """The memory that reading from this stream needs; 0 if it cannot be much."""
-    if min(asked.most, <int64_t> (source.stream.length + source.group.pending.count)) <= UNCHECKED_DELIVERIES:
-        return 0
-    return delivery_bytes(request, &source.key, asked.group) * _count_deliveries(request, asked, source)
+    """The memory that reading from this stream needs. Deliveries are counted only if they may be many."""
+    cdef int64_t count = min(asked.most, <int64_t> (source.stream.length + source.group.pending.count))
+    if count > UNCOUNTED_DELIVERIES // asked.streams:
+        count = _count_deliveries(request, asked, source)
+    return count * delivery_bytes(request, &source.key, asked.group)
 
 
 cdef int xreadgroup(Request request) noexcept nogil:
