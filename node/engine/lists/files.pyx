@@ -49,7 +49,7 @@ cdef enum:
 cdef Py_ssize_t _node_end(const BigList* big, Py_ssize_t chunk) noexcept nogil:
     """The index after the last chunk of the node that starts at `chunk`."""
     cdef size_t text = 0
-    if not big.is_quick:
+    if not big.is_quick and not 0 < 2 * <int64_t> big.depth < big.size:
         return big.size
     while chunk < big.size:
         text += chunks_of(big)[chunk].end - chunks_of(big)[chunk].start

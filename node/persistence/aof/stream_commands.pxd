@@ -12,7 +12,7 @@ cdef struct StreamWalk:
     int phase
     bint is_checking  # the first pass, which writes nothing
     bint needs_restore  # its result
-    bint has_removed, is_mixed  # what it has seen: removed entries in a node, and different field names
+    bint has_removed, is_mixed  # what it has seen: removed entries, and different field names
     Cursor entries
     Entry entry  # its `items` and `pairs` are those left to write
     const char* field  # the entry's next one, if it has its node's fields; in the first pass, the last node's first

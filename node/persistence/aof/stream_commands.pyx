@@ -31,7 +31,8 @@ cdef enum:  # phases: what comes next
 
 cdef void open_stream(StreamWalk* walk, const char* record) noexcept nogil:
     walk.phase, walk.is_checking, walk.field = NAMES, True, NULL
-    walk.needs_restore = walk.has_removed = walk.is_mixed = False
+    walk.needs_restore = walk.is_mixed = False
+    walk.has_removed = stream_of(record).max_deleted_id > stream_of(record).first_id  # perhaps a whole node
     walk.group = walk.producer = 0
     open_cursor(&walk.entries, stream_of(record), 0)
 

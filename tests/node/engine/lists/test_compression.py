@@ -74,15 +74,18 @@ def test_copies_are_compressed(client: Any, node: Node) -> None:
         assert client.call("LPOP", name, 1500) + client.call("RPOP", name, 500)[::-1] == JOBS
 
 
-@pytest.mark.parametrize("depth", [1, 2])
+@pytest.mark.parametrize(("depth", "size", "chunks"), [(1, -2, 8), (2, -2, 8), (1, -5, 3)])
 @pytest.mark.parametrize("way", ["RESTORE", "commands"])
-def test_a_copy_has_ends_as_short_as_its_original(client: Any, node: Node, depth: int, way: str) -> None:
+def test_a_copy_has_ends_as_short_as_its_original(
+    client: Any, node: Node, depth: int, size: int, chunks: int, way: str
+) -> None:
     client.call("FLUSHALL")
-    client.call("CONFIG", "SET", "list-compress-depth", depth)
-    items = [b"%1000d" % number for number in range(16 * 8 + 1)]
+    client.call("CONFIG", "SET", "list-compress-depth", depth, "list-max-listpack-size", size)
+    items = [b"%1000d" % number for number in range(16 * chunks + 1)]
     client.call("RPUSH", "{q}", *items)
     client.call("LPUSH", "{q}", items[0])
     before, payload = usage(client), client.call("DUMP", "{q}")
+    encoding = client.call("OBJECT", "ENCODING", "{q}")
     commands = RequestParser().feed(b"".join(command_steps(node.databases)))
     client.call("DEL", "{q}")
     for command in commands if way == "commands" else [["RESTORE", "{q}", 0, payload]]:
@@ -90,6 +93,7 @@ def test_a_copy_has_ends_as_short_as_its_original(client: Any, node: Node, depth
     node.databases[0].check()
     assert client.call("LRANGE", "{q}", 0, -1) == [items[0], *items]
     assert usage(client) <= before + 600
+    assert client.call("OBJECT", "ENCODING", "{q}") == encoding
 
 
 def test_a_long_list_is_written_as_commands(client: Any, node: Node) -> None:

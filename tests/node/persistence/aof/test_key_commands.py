@@ -137,6 +137,17 @@ def test_a_stream_with_mixed_names_does_not_grow(client: Any, removal: tuple[Any
     assert client.call("MEMORY", "USAGE", "s", "SAMPLES", 0) <= size
 
 
+def test_a_stream_that_has_lost_whole_nodes_does_not_grow(client: Any) -> None:
+    for run in range(20):
+        for _ in range(20):
+            client.call("XADD", "s", "*", "short" if run % 2 else "long" * 20, "v")
+        client.call("XADD", "s", "*", "f", bytes(5000))
+    client.call("XDEL", "s", *(id for id, pair in client.call("XRANGE", "s", "-", "+") if pair[0] == b"f"))
+    before, size = described(client), client.call("MEMORY", "USAGE", "s", "SAMPLES", 0)
+    assert replayed(client, b"".join(command_steps(client.node.databases))) == before
+    assert client.call("MEMORY", "USAGE", "s", "SAMPLES", 0) <= size
+
+
 @pytest.mark.parametrize(("names", "trim"), [("aa", "="), ("ab", "~")])
 def test_a_stream_that_cannot_grow_is_written_by_entry(client: Any, names: str, trim: str) -> None:
     for at in range(500):
