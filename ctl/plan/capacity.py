@@ -40,6 +40,7 @@ class Capacity:
     backlog_free_bytes: int
     compresses: bool = False
     saved_bytes: int = 0  # by compression
+    is_compressing: bool = False
 
     @classmethod
     def of(cls, address: Address, info: Mapping[str, str]) -> Capacity:
@@ -58,6 +59,7 @@ class Capacity:
             backlog_free_bytes,
             bool(number("compression_enabled")),
             number("compression_saved_bytes"),
+            bool(number("compression_running")),
         )
 
     def size_on(self, other: Capacity, data_bytes: int) -> int:

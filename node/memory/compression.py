@@ -13,7 +13,8 @@ Data that fitted once must fit again, so strings are compressed as they are stor
 
 A node that becomes pressed begins a *rescue*: a cycle at full effort that also accepts slightly better
 dictionaries. Until that ends, nothing is evicted or refused, unless memory grows by another `RESCUE_GROWTH`.
-RESTORE and slot imports would use that up, so they wait while a rescue is above the limit.
+RESTORE and slot imports would use that up, so they wait while a rescue is above the limit. `ctl` stops
+sending just below the limit, so for them it is lower by `_TIGHT_BYTES`.
 
 That holds after the directive is turned off too. A node that may hold compressed strings puts a *hint* in its
 snapshots and in each increment of its AOF: the memory that its data would take plain. If that, or the memory
@@ -53,6 +54,7 @@ FRUITLESS_SHARE_MIN = 0.003  # of a core
 NEAR_LIMIT = 0.1  # of maxmemory is free
 RESCUE_GROWTH = 0.01  # of maxmemory
 RESCUE_GROWTH_BYTES_MIN = 2 << 20
+_TIGHT_BYTES = 512 << 10
 _CREDIT_MAX_S = 0.25
 _CYCLE_PERIOD_S = 1.0  # or keys that are rewritten all the time would be compressed all the time
 _CATCH_UP_S = 0.02
@@ -84,7 +86,7 @@ class Compression:
         self._timers = context.timers
         self._mode = Mode.OFF
         self._is_forced = self._is_pressed = self._has_loaded = False
-        self._is_near_limit = self._is_over_limit = False
+        self._is_near_limit = self._is_tight = False
         self._is_hinted = self._is_borrowed = False
         self._rescue_bytes: float | None = None  # during a rescue, the excess that is tolerated
         self._rescued_until = loaded_bytes()  # only strings that are loaded beyond this earn another rescue
@@ -184,15 +186,15 @@ class Compression:
         if StateFlag.LOADING in self._server_state or StateFlag.ASYNC_LOADING in self._server_state:
             return
         self._is_near_limit = over_bytes > -NEAR_LIMIT * self._config[directives.MAXMEMORY]
-        self._is_over_limit = over_bytes > 0
+        self._is_tight = self._is_near_limit and over_bytes > -_TIGHT_BYTES
         has_loaded, self._has_loaded, self._is_hinted = self._has_loaded, False, False
-        if over_bytes <= 0 and (self._rescue_bytes is not None or not self._is_near_limit):
+        if not self._is_tight and (self._rescue_bytes is not None or not self._is_near_limit):
             self._rescued_until = min(self._rescued_until, loaded_bytes())
         if has_loaded or not self._is_near_limit:
             self.relax()
         if over_bytes > 0 and (has_loaded or not may_evict):
             self.press(over_bytes)
-        if over_bytes > 0 and self._rescue_bytes is None and self._has_arrivals:
+        if self._is_tight and self._rescue_bytes is None and self._has_arrivals:
             self.relax()
             self.press(0)
         if self._has_settled() or (self._is_borrowed and not self._config[directives.MAXMEMORY]):
@@ -222,7 +224,7 @@ class Compression:
 
     @property
     def is_making_room(self) -> bool:
-        return self._rescue_bytes is not None and self._is_over_limit
+        return self._rescue_bytes is not None and self._is_tight
 
     def postpone(self, client: Client, argv: list[bytes]) -> Block:
         """The block for a request that is run again after `is_making_room`."""

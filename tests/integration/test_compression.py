@@ -344,6 +344,21 @@ def test_restores_wait_for_a_better_dictionary() -> None:
         assert client.dbsize() == 512_000
 
 
+def test_restores_that_stop_short_of_the_limit_get_a_better_dictionary() -> None:
+    """As those of `ctl`, which lets no node evict."""
+    rng = random.Random(0)
+    layout = rng.randbytes(1000).hex()
+    with Node(config=ON) as node:
+        fill(client := connect(node), range(2000))
+        client.set("ballast", bytes(8 << 20))
+        limit_bytes = counted_bytes(at_rest(client)) + 600_000
+        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        for number in range(2000, 2200):
+            wait_until(lambda: counted_bytes(client.info()) < limit_bytes - 300_000)
+            client.restore(key(number), 0, dump_payload(f"{layout}{number}".encode(), compress=False))
+        assert_fits(client, 2201)
+
+
 def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     fill(connect(cluster.nodes[0]), range(20_000))

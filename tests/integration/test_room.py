@@ -231,6 +231,16 @@ def test_loading_keys_stops_before_a_node_evicts(
     assert target.client.info("stats")["evicted_keys"] > 0
 
 
+def test_a_string_of_over_half_the_room_is_restored(cluster_node: Start, run: Ctl, tmp_path: Path) -> None:
+    form(node := cluster_node())
+    limit(node, 12 * MB)
+    node.client.set("big", "v" * 7 * MB)
+    run(node, "backup", tmp_path / "backup")
+    node.client.flushall()
+    run(node, "restore", tmp_path / "backup", "--yes")
+    assert node.client.strlen("big") == 7 * MB
+
+
 def test_an_import_reports_evictions_that_it_could_not_foresee(
     cluster_node: Start, ready_node: Callable[..., Any], run: Ctl
 ) -> None:

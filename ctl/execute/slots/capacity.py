@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+import trio
+
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import view_of
@@ -20,10 +22,15 @@ KEY_BYTES = 100
 """Roughly what a key needs beyond its name and value."""
 GROWTH = 2
 """Allows for values that are larger in memory than as they are sent, and for the request's buffer."""
+STRING_GROWTH = 1.25
+"""A string takes its length, rounded up by the allocator."""
 PORTIONS = 4
 """A nearly full node gets at most this fraction of its room at once, in case `GROWTH` is too low."""
 MARGIN_BYTES = 256 << 10
 """Stays free, since INFO lags behind and connections take memory too."""
+RESCUE_BEGINS_S, RESCUE_MAX_S, RESCUE_POLL_S = 0.5, 60.0, 0.1
+"""A nearly full node that compresses strings looks for a better dictionary."""
+_LONG_STRING = b"\x00\x80"  # begins a payload: the type, and a length of 32 bits, so it is not compressed
 
 
 async def find_shortages(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[str]:
@@ -53,7 +60,15 @@ async def _future_replica(fleet: Fleet, snapshot: ClusterSnapshot, step: Attach)
 
 def _estimated_bytes(commands: Sequence[Command]) -> int:
     sent_bytes = sum(len(arg) for args in commands for arg in args if isinstance(arg, bytes))
-    return GROWTH * sent_bytes + KEY_BYTES * len(commands)
+    is_one_string = len(commands) == 1 and _restores_long_string(commands[0])
+    return int((STRING_GROWTH if is_one_string else GROWTH) * sent_bytes) + KEY_BYTES * len(commands)
+
+
+def _restores_long_string(command: Command) -> bool:
+    match command:
+        case ["RESTORE", _, _, bytes(payload), *_]:
+            return payload.startswith(_LONG_STRING)
+    return False
 
 
 def _require_room(capacity: Capacity, commands: Sequence[Command]) -> None:
@@ -81,12 +96,25 @@ class EvictionWatch:
 
     async def portion(self, node: Address, commands: Sequence[Command]) -> Sequence[Command]:
         """Like `check`, for as many of the first commands as leave ample room: at least one."""
-        if capacity := await self._capacity_of(node):
+        if capacity := await self._capacity_for(node, MARGIN_BYTES + _estimated_bytes(commands[:1])):
             capacity = replace(capacity, used_bytes=capacity.used_bytes + MARGIN_BYTES)
             while len(commands) > 1 and capacity.shortage(PORTIONS * _estimated_bytes(commands)):
                 commands = commands[: len(commands) // 2]
             _require_room(capacity, commands)
         return commands
+
+    async def _capacity_for(self, node: Address, size_bytes: int) -> Capacity | None:
+        """Like `_capacity_of`, but waits while compression may yet make this much room."""
+        begin_s = trio.current_time()
+        while (
+            (capacity := await self._capacity_of(node))
+            and capacity.compresses
+            and capacity.shortage(size_bytes)
+        ):
+            if trio.current_time() - begin_s > (RESCUE_MAX_S if capacity.is_compressing else RESCUE_BEGINS_S):
+                break
+            await trio.sleep(RESCUE_POLL_S)
+        return capacity
 
     async def _capacity_of(self, node: Address) -> Capacity | None:
         """None if the node does not evict, or does not answer. Raises CtlError if it has evicted."""
