@@ -7,14 +7,13 @@ from functools import partial
 
 import trio
 
-from ctl.backup.execute.restore.load import FunctionLoader, RdbFeeder
+from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
 from ctl.backup.execute.restore.run import databases_of, pieces_of, require_writes_kept, stoppable, target_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import RestoreResult
 from ctl.execute.routes import SlotRouter
 from ctl.importing.execute.run import GO_ON, ImportOptions, require_no_loss
-from ctl.importing.execute.witnesses import WitnessingLoader
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.losses import noting_losses
 from ctl.sources.plan.origin import DataSource
@@ -32,7 +31,7 @@ async def import_files(
         meter = TransferMeter(
             on_progress, origin.title, contents.snapshot.stat().st_size if contents.snapshot else 0
         )
-        loader = WitnessingLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
+        loader = KeyLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
         loader.clock_offset_ms = await cluster_offset_ms(routes)
         reading = RdbFeeder(loader, FunctionLoader(routes, order.into.existing, outcome), databases)
 
@@ -43,7 +42,7 @@ async def import_files(
                 await require_writes_kept(routes, target, outcome)
             if contents.snapshot:
                 verify = partial(verify_path, path=contents.snapshot, on_progress=on_progress)
-                await require_no_loss(order, outcome, await loader.witnesses.unresolved(losses), verify)
+                await require_no_loss(order, outcome, losses, verify)
 
         await stoppable(work, outcome, GO_ON)
         outcome.commands, outcome.torn = contents.commands, contents.torn

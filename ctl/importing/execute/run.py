@@ -43,7 +43,6 @@ from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
 from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
-from ctl.importing.execute.witnesses import Witnesses, WitnessingLoader
 from ctl.importing.plan import Leftovers, Mode
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.steps import PlanError
@@ -192,8 +191,7 @@ async def run_import(
     async with target_of(order.into, "import") as (routes, target), Fleet(order.credentials) as fleet:
         databases = await databases_of(routes.fleet, target, order.selection)
         meter = TransferMeter(on_progress, origin.title)
-        loader = WitnessingLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
-        scanned = Witnesses(fleet, loader, share=0.6)  # the source's clients go on deleting keys
+        loader = KeyLoader(routes, order.into.existing, outcome, lambda _, keys: meter.add(0, keys))
         functions = FunctionLoader(routes, order.into.existing, outcome)
 
         async def work() -> None:
@@ -201,12 +199,10 @@ async def run_import(
                 noting_losses(routes.fleet, routes.primaries) as of_cluster,
                 noting_losses(fleet, origin.nodes if order.scans else ()) as of_source,
             ):
-                await read_servers(fleet, order, origin, loader, functions, databases, meter, scanned)
+                await read_servers(fleet, order, origin, loader, functions, databases, meter)
                 await unmoved(fleet, origin)
                 await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
                 await require_writes_kept(routes, target, outcome)
-            of_cluster = await loader.witnesses.unresolved(of_cluster)
-            of_source = await scanned.unresolved(of_source)
             await require_no_loss(
                 order,
                 outcome,
@@ -254,7 +250,6 @@ async def read_servers(
     functions: FunctionLoader,
     databases: DatabaseMap,
     meter: TransferMeter,
-    witnesses: Witnesses | None = None,
 ) -> None:
     """Passes the data of all sources to `loader` and `functions`. Raises CtlError."""
 
@@ -265,9 +260,8 @@ async def read_servers(
         shift, owned = clocks.shift(shard), owned_by(origin, node)
         if order.scans:
             await copy_by_scan(
-                fleet, node, loader, functions, order, databases, meter,
-                shift=shift, owned=owned, witnesses=witnesses,
-            )  # fmt: skip
+                fleet, node, loader, functions, order, databases, meter, shift=shift, owned=owned
+            )
             return
         with link_errors(node, ""):
             link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
@@ -354,7 +348,6 @@ async def copy_by_scan(
     *,
     shift: Shift,
     owned: OwnedKeyFilter | None,
-    witnesses: Witnesses | None = None,
 ) -> None:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
 
@@ -371,8 +364,6 @@ async def copy_by_scan(
             loader.outcome.filtered += len(served) - len(wanted)
             entries = await dumped(node, client, wanted, order, goal, shift, absolute=absolute)
             meter.add(sum(len(entry.payload) for entry in entries))
-            if witnesses is not None:
-                witnesses.note(node, db, entries)
             await loader.add(entries)
 
     with link_errors(node, ""):

@@ -25,7 +25,6 @@ class PossibleLoss(NamedTuple):
     If it `is_hidden`, the counters do not even say whether there was one.
     """
 
-    node: Address
     text: str
     is_of_all: bool
     is_hidden: bool = False
@@ -41,18 +40,18 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
             continue
         if now.get("run_id") != before[node].get("run_id"):
             text = f"{node} has stopped or restarted meanwhile"
-            losses.append(PossibleLoss(node, text, is_of_all=True))
+            losses.append(PossibleLoss(text, is_of_all=True))
             continue
         if _has_left_history(before[node], now):
             text = f"{node} has replaced its data in a full sync meanwhile"
-            losses.append(PossibleLoss(node, text, is_of_all=True))
+            losses.append(PossibleLoss(text, is_of_all=True))
         for name in sorted(FLUSHES | OF_SOME_DATABASES):
             if calls_in(now, [name]) > calls_in(before[node], [name]):
                 text = f"{node} has received {name.upper().replace('|', ' ')} meanwhile"
-                losses.append(PossibleLoss(node, text, is_of_all=name not in OF_SOME_DATABASES))
+                losses.append(PossibleLoss(text, is_of_all=name not in OF_SOME_DATABASES))
         if has_reset_statistics(before[node], now):
             text = f"{node} has received CONFIG RESETSTAT meanwhile, which can hide a flush"
-            losses.append(PossibleLoss(node, text, is_of_all=False, is_hidden=True))
+            losses.append(PossibleLoss(text, is_of_all=False, is_hidden=True))
 
 
 def _has_left_history(before: Mapping[str, str], now: Mapping[str, str]) -> bool:

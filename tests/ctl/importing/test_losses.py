@@ -67,15 +67,12 @@ def test_skipped_keys_excuse_no_other_difference(
 
 @pytest.mark.parametrize("reset_at", ["cluster", "source"])
 @pytest.mark.parametrize("is_flushed", [False, True])
-def test_reset_statistics_fail_a_copy_of_a_busy_source_only_with_a_flush(
+def test_recreated_names_hide_no_flush_behind_reset_statistics(
     reset_at: str, is_flushed: bool, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def event() -> None:
-        run(source if reset_at == "source" else target, *["FLUSHALL"] * is_flushed, "CONFIG RESETSTAT")
-        run(source, "INCR a", "DEL b", "SET new 1")
-
-    run(source, "MSET a 1 b 1 c 1", "SET d 1 EX 1000")
-    after_the_copy(monkeypatch, event)
+    lines = [*["FLUSHALL", "MSET {k}a 2 {k}b 2"] * is_flushed, "CONFIG RESETSTAT"]
+    run(source, "MSET {k}a 1 {k}b 1")
+    after_the_copy(monkeypatch, lambda: run(source if reset_at == "source" else target, *lines))
     options = ["--yes", *["--scan"] * (reset_at == "source")]
     said = ctl("import", source.address, "--addr", target.address, *options, status=int(is_flushed))
     assert "RESETSTAT" in said
