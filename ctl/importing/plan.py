@@ -11,7 +11,14 @@ from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import left_out
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
-from ctl.sources.plan.origin import STALE, DataSource, calls_in, has_reset_statistics, has_skipped_writes
+from ctl.sources.plan.origin import (
+    STALE,
+    DataSource,
+    calls_in,
+    has_freed_database,
+    has_reset_statistics,
+    has_skipped_writes,
+)
 from gossip.slots import SlotSet
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
@@ -99,6 +106,8 @@ def possible_loss(before: Sequence[History], now: Sequence[History]) -> str | No
             return f"{new.node} has no command statistics, which would show a flush"
         if new.is_replica:
             return f"{new.node} is a replica, whose full sync can hide a flush"
+        if has_freed_database(old.counters, new.counters):
+            return f"{new.node} has freed most of a database, as in a flush"
         if new.may_hide_flush(old):
             return f"{new.node} has been a replica or reset its statistics, which can hide a flush"
         if (new.migrates, new.setslots) != (old.migrates, old.setslots):

@@ -29,6 +29,7 @@ from ctl.importing.execute.run import copy_by_scan, dumped
 from ctl.importing.execute.target import ResyncError, SourceLostDataError
 from ctl.importing.plan import History, lost_data
 from ctl.snapshot import Address
+from ctl.sources.plan.origin import has_freed_database
 from node.resp.client import Client, LinkError, Reply, ReplyError, encode_command
 
 PATTERN = "__key*@*__:*"
@@ -93,6 +94,8 @@ class NotifiedFollower(Follower):
         if loss := lost_data([self.history], [history]):
             raise SourceLostDataError(loss)
         if asked_at >= self._observed_at:  # an overtaken look has lower counters, as after a reset
+            if has_freed_database(self.history.counters, history.counters):
+                raise ResyncError(f"{self.node} has freed most of a database, as in a flush")
             if history.may_hide_flush(self.history):
                 raise ResyncError(f"{self.node} has had a full sync, been a replica or reset its statistics")
             self.history, self._observed_at = history, trio.current_time()

@@ -28,7 +28,7 @@ from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
 RETRY_S = 0.1
-_SECTIONS = "commandstats", "server", "stats", "replication", "keyspace"  # flushes before the offset
+_SECTIONS = "commandstats", "server", "stats", "replication", "keyspace", "memory"  # flushes before offsets
 
 
 class LiveSource:

@@ -39,7 +39,13 @@ from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
-from ctl.sources.plan.origin import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics
+from ctl.sources.plan.origin import (
+    FLUSHES,
+    OF_SOME_DATABASES,
+    calls_in,
+    has_freed_database,
+    has_reset_statistics,
+)
 from node.formats.rdb.search_commands import was_done_before
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
@@ -151,8 +157,7 @@ class LiveTarget(SlotRouter):
         one it was, so a new sync starts only if a selected one has shrunk by half.
         """
         selected = [db for _, db in self._selection.databases]
-        question = "INFO", "all" if selected else "commandstats"
-        for answer in await call_each(self.fleet, self.primaries, question):
+        for answer in await call_each(self.fleet, self.primaries, ("INFO", "all")):
             if not isinstance(answer.reply, bytes):
                 continue
             now = parse_info(answer.reply.decode(errors="replace"))
@@ -163,7 +168,7 @@ class LiveTarget(SlotRouter):
                 has_shrunk = any(2 * has.get(db, 0) < had.get(db, 0) for db in selected)
                 if has_shrunk or not selected or called - OF_SOME_DATABASES:
                     raise ResyncError(f"the cluster was flushed on {answer.node}")
-            if called or has_reset_statistics(before, now):
+            if called or has_reset_statistics(before, now) or has_freed_database(before, now):
                 self.flushed_node = answer.node
 
     async def _client(self, node: Address, db: int) -> Client:

@@ -87,7 +87,7 @@ class SyncVerifier:
         """Raises CtlError if no comparison has followed the last flush in the cluster."""
         if (node := self.into.target.flushed_node) is not None and self.into.outcome.is_complete:
             raise CtlError(
-                f"{node} has received FLUSHDB, SWAPDB or CONFIG RESETSTAT meanwhile, so keys may be missing",
+                f"{node} may have received FLUSHDB, SWAPDB or CONFIG RESETSTAT, so keys may be missing",
                 "Try again while nobody sends these commands.",
             )
 

@@ -13,6 +13,7 @@ from ctl.sources.plan.origin import (
     FLUSHES,
     OF_SOME_DATABASES,
     calls_in,
+    has_freed_database,
     has_reset_statistics,
     has_skipped_writes,
     is_stale,
@@ -51,6 +52,9 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
                 losses.append(PossibleLoss(text, is_of_all=name not in OF_SOME_DATABASES))
         if has_reset_statistics(before[node], now):
             text = f"{node} has received CONFIG RESETSTAT meanwhile, which can hide a flush"
+            losses.append(PossibleLoss(text, is_of_all=False, is_hidden=True))
+        if has_freed_database(before[node], now):
+            text = f"{node} has freed most of a database meanwhile, as in a flush"
             losses.append(PossibleLoss(text, is_of_all=False, is_hidden=True))
 
 

@@ -6,8 +6,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from ctl.plan.engines import is_since
 from ctl.plan.optional_types import TypeCount
-from ctl.snapshot import Address, ClusterSnapshot, NodeLine, keys_by_database
+from ctl.snapshot import Address, ClusterSnapshot, NodeLine, keys_by_database, server_name
 from gossip.slots import slot_in
 
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
@@ -15,6 +16,9 @@ OF_SOME_DATABASES = frozenset({"flushdb", "swapdb"})
 _RESETSTAT = "cmdstat_config|resetstat"
 _OF_STREAM = "master_repl_offset", "repl_backlog_histlen", "repl_backlog_size"
 _OF_LINK = _RECEIVED, _READ_OFFSET = "total_net_repl_input_bytes", "slave_read_repl_offset"
+_FREED = "lazyfree_pending_objects", "lazyfreed_objects"
+_COUNTS_FLUSHES_LATE = "redis", (7, 4)
+_MANY_KEYS = 1000
 _RESENT_BYTES = 256 << 10  # allows for partial resyncs, which repeat an incomplete command
 STALE = "The source is a replica with no link to its primary, so it may lack data."
 
@@ -95,9 +99,26 @@ def calls_in(info: Mapping[str, str], commands: Iterable[str]) -> int:
 
 
 def counters_in(info: Mapping[str, str]) -> dict[str, str]:
-    """The fields of INFO that `calls_in`, `has_reset_statistics` and `has_skipped_writes` read."""
-    others = *_OF_STREAM, *_OF_LINK
-    return {name: value for name, value in info.items() if name.startswith("cmdstat_") or name in others}
+    """The fields of INFO that `calls_in` and the functions below read."""
+    prefixes, others = ("cmdstat_", "db"), (*_OF_STREAM, *_OF_LINK, *_FREED, "server_name", "redis_version")
+    return {name: value for name, value in info.items() if name.startswith(prefixes) or name in others}
+
+
+def has_freed_database(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
+    """Whether a flush that `calls_in` does not show may have run between two INFOs.
+
+    Redis frees the keys of FLUSHALL and FLUSHDB in the background. It counts the command only after that,
+    and never if the client has left. But it counts the keys at once, together with large values that are
+    deleted one by one. Those easily outnumber a small database, so that must also have shrunk.
+    """
+    if not is_since(server_name(now), _COUNTS_FLUSHES_LATE):
+        return False
+    freed = sum(int(now.get(name, 0)) - int(before.get(name, 0)) for name in _FREED)
+    left = keys_by_database(now)
+    return any(
+        2 * freed > keys and (keys >= _MANY_KEYS or 2 * left.get(db, 0) < keys)
+        for db, keys in keys_by_database(before).items()
+    )
 
 
 def has_reset_statistics(before: Mapping[str, str], now: Mapping[str, str]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,7 +11,10 @@ from typing import Any
 import pytest
 
 from ctl.backup.execute.restore.load import KeyLoader
+from ctl.importing.execute import notifications
+from ctl.sources.plan.origin import counters_in, has_freed_database
 from live_imports import SYNC_AT_ONCE, Import, Side, started
+from node.resp.client import encode_command
 from programs import program
 from shoal import testing
 from waiting import wait_until
@@ -130,3 +134,75 @@ def test_a_live_scan_stops_at_a_flush_in_a_full_sync(target: Side) -> None:
         flush_unseen(primary, replica)
         assert "the only copy" in job.result(1)["error"]
     assert target.call("GET", "a") == b"x"
+
+
+@pytest.fixture
+def redis_8() -> Iterator[Side]:
+    """It has the key `a`, and enough keys in database 1 that a flush takes a while."""
+    config = {**SYNC_AT_ONCE, "notify-keyspace-events": "EA"}
+    with started(testing.Node(config=config, server=program("redis-8/redis-server"))) as side:
+        run(side, "SELECT 1", "DEBUG POPULATE 500000", "SELECT 0", "SET a 1")
+        yield side
+
+
+def flush_uncounted(side: Side) -> None:
+    """Redis counts the command once it has freed the keys, if the client is still there."""
+    with socket.create_connection(("127.0.0.1", int(side.address.rpartition(":")[2]))) as client:
+        client.sendall(encode_command(["FLUSHALL"]))
+    wait_until(lambda: side.nodes[0].call("DBSIZE") == 0)
+
+
+def test_a_scan_notices_an_uncounted_flush(
+    redis_8: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    after_the_copy(monkeypatch, lambda: flush_uncounted(redis_8))
+    ctl("import", redis_8.address, "--addr", target.address, "--scan", "--db", "0", "--yes", status=1)
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_an_uncounted_flush_removes_no_imported_key(
+    is_running: bool, redis_8: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    copy, options = notifications.copy_by_scan, ("--scan", "--db", "0", "--replace")
+
+    def flush() -> None:
+        flush_uncounted(redis_8)
+        run(redis_8, "SET new 1")
+
+    async def after_a_flush(*arguments: Any, **more: Any) -> None:
+        monkeypatch.setattr(notifications, "copy_by_scan", copy)
+        flush()
+        await copy(*arguments, **more)
+
+    with Import(redis_8.address, target, "--live", *options) as job:
+        wait_until(lambda: "the copy is complete" in job.output)
+        job.stop()
+    monkeypatch.setattr(notifications, "copy_by_scan", after_a_flush) if is_running else flush()
+    command = ("import", redis_8.address, "--addr", target.address, "--cutover", "--yes", *options)
+    assert "the only copy" in ctl(*command, status=1, XDG_STATE_HOME=str(tmp_path))
+    assert target.call("GET", "a") == b"1"
+
+
+@pytest.mark.parametrize(
+    ("server", "had", "has", "freed", "may_be_flushed"),
+    [
+        ("redis 8.0.0", 1, 0, 1, True),
+        ("redis 8.0.0", 5000, 6000, 5000, True),
+        ("redis 8.0.0", 1, 0, 0, False),
+        ("redis 8.0.0", 2, 2, 50, False),
+        ("redis 8.0.0", 5000, 4000, 1000, False),
+        ("redis 7.2.0", 1, 0, 1, False),
+        ("valkey 9.0.0", 1, 0, 1, False),
+    ],
+)
+def test_what_may_be_an_uncounted_flush(
+    server: str, had: int, has: int, freed: int, may_be_flushed: bool
+) -> None:
+    name, version = server.split()
+    before, now = (
+        counters_in(
+            {"server_name": name, "redis_version": version, "db0": f"keys={keys}", "lazyfreed_objects": total}
+        )
+        for keys, total in ((had, "7"), (has, str(7 + freed)))
+    )
+    assert has_freed_database(before, now) == may_be_flushed
