@@ -44,7 +44,7 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
             losses.append(PossibleLoss(text, is_of_all=True))
             continue
         if _has_left_history(before[node], now):
-            text = f"{node} has replaced its data in a full sync meanwhile"
+            text = f"{node} may have replaced its data in a full sync meanwhile"
             losses.append(PossibleLoss(text, is_of_all=True))
         for name in sorted(FLUSHES | OF_SOME_DATABASES):
             if calls_in(now, [name]) > calls_in(before[node], [name]):
@@ -61,15 +61,19 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
 def _has_left_history(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
     """A full sync replaces a replica's keys, and no counter shows that. A demoted primary may still need one.
 
-    A primary's replication ID says nothing, since it changes with the backlog.
+    A primary's replication ID says nothing, since it changes with the backlog. A new second ID says that it
+    has been a replica in between.
     """
     was_replica, is_replica = (info.get("role") == "slave" for info in (before, now))
     if is_stale(now) and not was_replica:
         return True
     if was_replica and is_replica and has_skipped_writes(before, now):
         return True
+    if not (was_replica or is_replica):
+        former_id = now.get("master_replid2", "")
+        return bool(former_id.strip("0")) and former_id != before.get("master_replid2")
     continued = now.get("master_replid"), now.get("master_replid2")
-    return (was_replica or is_replica) and before.get("master_replid") not in continued
+    return before.get("master_replid") not in continued
 
 
 async def _infos(fleet: Fleet, nodes: Sequence[Address]) -> dict[Address, Mapping[str, str]]:

@@ -125,6 +125,23 @@ def test_a_scan_notices_a_flush_in_a_full_sync(
     assert ("full sync" in said) == is_flushed
 
 
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_a_scan_notices_that_its_primary_has_been_a_replica(
+    server: str, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def event() -> None:
+        run(scanned, f"REPLICAOF {source.address.replace(':', ' ')}")
+        write(source, scanned, "other", 1)
+        run(scanned, "REPLICAOF NO ONE")
+
+    after_the_copy(monkeypatch, event)
+    with started(testing.Node(server=None if server == "shoal" else program(server))) as scanned:
+        run(scanned, "SET a 1")
+        assert "full sync" in ctl(
+            "import", scanned.address, "--addr", target.address, "--scan", "--yes", status=1
+        )
+
+
 def test_a_live_scan_stops_at_a_flush_in_a_full_sync(target: Side) -> None:
     with (
         replicated("shoal") as (primary, replica),
