@@ -10,8 +10,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-import trio
-
 from ctl.backup.plan.backup import TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import concurrently
@@ -31,8 +29,6 @@ from ctl.verify.execute.side import NodeLostError
 from ctl.verify.plan import LISTED_MAX, Difference, VerifyReport
 
 VERIFICATIONS_MAX = 3
-SETTLE_S = 0.4
-"""How much of the pause may go into comparing the keys that never stood still."""
 
 
 @dataclass(kw_only=True)
@@ -188,25 +184,19 @@ class SyncVerifier:
         await self._remove_deleted_definitions()
         for difference in await comparison.different_definitions() if self.source.origin.snapshot else ():
             report.add(difference)
-        with trio.move_on_after(min(SETTLE_S, self.order.pause_s / 3)):
-            await comparison.settle()
+        await comparison.settle()
         if differences := _differences(report):
             return differences
-        if report.undecided and self.order.scans:  # no stream vouches for them
+        if report.undecided:
             raise _still_written(report.undecided[0].name)
         self.into.outcome.verified = True
-        self.into.outcome.keys_in_cluster = max(report.keys - len(report.undecided), 0)
+        self.into.outcome.keys_in_cluster = sum(map(len, self.into.journal.keys.values()))
         self.into.outcome.notes += [
             f"{count(number, 'value')} may differ in {part}, which the source does not replicate exactly."
             for part, number in report.tolerated.items()
         ]
         if report.unlisted:
             self.into.outcome.notes.append(f"Not compared: {report.unlisted}.")
-        if report.undecided:
-            self.into.outcome.notes.append(
-                f"{count(len(report.undecided), 'key')} changed too often to be verified, "
-                f"such as {name_of(report.undecided[0].name)!r}."
-            )
         return []
 
     async def _remove_deleted_definitions(self) -> None:

@@ -211,6 +211,43 @@ def test_reset_statistics_hide_no_flush_from_a_cutover(
     assert target.call("GET", "a") == b"1"
 
 
+def test_a_cutover_verifies_a_key_that_keeps_changing_however_long_it_takes(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Decoding this hash twice on each side takes most of a second, or more."""
+    run, damage = Comparison.run, [["HDEL", "hot", 1]]
+
+    async def under_writes(comparison: Comparison, *arguments: Any) -> Any:
+        caught_up = comparison.caught_up
+
+        async def after_a_write() -> None:
+            source.call("HINCRBY", "hot", "count", 1)
+            await caught_up()
+
+        if not damage:
+            return await run(comparison, *arguments)
+        target.call(*damage.pop())
+        comparison.caught_up = after_a_write
+        report = await run(comparison, *arguments)
+        comparison.caught_up = caught_up
+        assert report.undecided
+        return report
+
+    source.nodes[0].call("EVAL", "for i = 1, 200000 do redis.call('HSET', KEYS[1], i, i) end", 1, "hot")
+    monkeypatch.setattr(Comparison, "run", under_writes)
+    ctl("import", source.address, "--addr", target.address, "--cutover", "--pause", "120", "--yes")
+    assert target.call("HGET", "hot", 1) == b"1"
+
+
+def test_a_cutover_counts_the_keys_that_change_during_its_comparison(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.call("MSET", "a", 1, "gone", 1)
+    later = [["MSET", "b", 1, "c", 1], ["DEL", "gone"]]
+    after(monkeypatch, Comparison, "compare_definitions", lambda: source.nodes[0].ask(later))
+    assert "verified: 3 keys" in ctl("import", source.address, "--addr", target.address, "--cutover", "--yes")
+
+
 def test_a_flush_during_each_comparison_proves_nothing(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
