@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import trio
-from redis import Redis
+from redis import Connection, Redis
 
 from ctl.execute.fleet import Credentials
 from ctl.snapshot import Address
@@ -306,6 +306,49 @@ def test_replicas_are_compared_under_writes(verify: Verify, cluster: Cluster) ->
     primary.call("EVAL", "redis.set_repl(redis.REPL_NONE) redis.call('INCR', KEYS[1])", 1, "hot")
     with counting(primary, "hot"):
         assert f"key 'hot' on {replica.address}: " in verify("--pause", "30", status=1)
+
+
+def test_a_transaction_across_shards_does_not_hold_up_the_pause(
+    cluster: Cluster, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It begins when only the shard that it reserves last is paused, and commits after the comparison."""
+    call, is_paused = side.ServerReader.call, trio.Event()
+
+    async def one_by_one(reader: side.ServerReader, node: Address, *command: Any, **options: Any) -> Any:
+        if command[:2] == ("CLIENT", "PAUSE") and str(node) == owners[keys[0]].address:
+            await is_paused.wait()
+            lines = [["MULTI"], *(["INCR", key] for key in keys), ["EXEC"]]
+            client.send_packed_command(client.pack_commands(lines))
+            for each in 20 * [*owners.values()]:  # round trips, in which the transaction gets ahead
+                each.call("PING")
+        reply = await call(reader, node, *command, **options)
+        if command[:2] == ("CLIENT", "PAUSE"):
+            is_paused.set()
+        return reply
+
+    async def after_a_write(_source: side.ServerReader) -> None:
+        await trio.lowlevel.checkpoint()
+        if not is_paused.is_set():
+            for each in (source, cluster):
+                each.primary_of("a").call("INCR", "a")
+
+    config = {"cluster-proxy-timeout": 200_000}  # reservations outlast ctl
+    with Cluster(shards=2, replicas=0, proxy=True, config=config) as source:
+        owners = {key: source.primary_of(key) for key in "ab"}
+        keys = sorted(owners, key=lambda key: owners[key].call("CLUSTER", "MYID"))
+        for each in (source, cluster):
+            each.primary_of("a").call("SET", "a", 0)
+        client = Connection(port=source.proxy_port)
+        monkeypatch.setattr(side.ServerReader, "call", one_by_one)
+        monkeypatch.setattr("ctl.verify.execute.run._imports_caught_up", after_a_write)
+        try:
+            options = ("--addr", cluster.nodes[0].address, "--pause", "60", "--timeout", "10")
+            assert ctl("verify", source.nodes[0].address, *options).endswith("compared: equal\n")
+            assert is_paused.is_set()
+            *queued, results = (client.read_response() for _ in range(4))
+            assert (queued, results[keys.index("b")]) == ([b"OK", b"QUEUED", b"QUEUED"], 1)
+        finally:
+            client.disconnect()
 
 
 def job_for(cluster: Cluster) -> VerifyOptions:
