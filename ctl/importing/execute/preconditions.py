@@ -114,7 +114,9 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             await leftover_definitions(order, origin, journal.definitions)
         if resumes and order.leftovers is None:
             await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
-        risks += (await read_clocks(source, origin.nodes, fleet, primaries)).notes(origin.nodes)
+        clocks = await read_clocks(source, origin.nodes, fleet, primaries)
+        clocks.require_fit(origin)
+        risks += clocks.notes(origin.nodes)
     return replace(plan, risks=(*plan.risks, *risks))
 
 

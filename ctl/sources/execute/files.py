@@ -29,8 +29,10 @@ from ctl.backup.plan.selection import KeySelection
 from ctl.backup.plan.stream import IGNORED, SLOT_DELETING, Argv, check_commands, database, databases
 from ctl.errors import CtlError, UsageError
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Item
+from ctl.execute.steady_time import steady_ms
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import TypeCount
+from ctl.sources.plan.expiry import FileExpiry
 from ctl.sources.plan.origin import DataSource, FileContents
 from node.formats.aof_manifest import Manifest, ManifestError, parse
 from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, ends_in_zeros
@@ -44,8 +46,6 @@ LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a bina
 KEEP_EXPIRED = ("import-mode", "yes")
 """For a temporary node: the cluster's clock decides what has expired, not this machine's."""
 _END_MARK = re.compile(rb"[0-9a-f]{40}")
-_EXPIRING = frozenset({b"expire", b"pexpire", b"hexpire", b"hpexpire"})
-_NOT_POSITIVE = re.compile(rb"0|-[1-9]\d*")
 _DROPPED = IGNORED - {b"script"}
 PACKED = {
     b"\x1f\x8b": "gunzip",
@@ -146,9 +146,12 @@ async def inspect_files(
                     result = await node.replay(title, aof, await defaults())
                     snapshot, tally = Path(shutil.move(result.snapshot, scratch)), _KeyCounter()
                 await TransferMeter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
-                number = survey.commands.total()
                 contents = replace(
-                    contents, snapshot=snapshot, commands=number, skipped={**lost, **result.failures}
+                    contents,
+                    snapshot=snapshot,
+                    commands=survey.commands.total(),
+                    skipped={**lost, **result.failures},
+                    depends_on_clock=survey.expiry.depends_on_clock,
                 )
     except OSError as error:
         if error.filename is not None and Path(error.filename) in files:
@@ -229,6 +232,7 @@ class _FileChecker:
         self.commands: Counter[bytes] = Counter()
         self.databases = {0}
         self.torn = ""
+        self.expiry = FileExpiry(steady_ms())
         self._aof = aof
         self._selected = self._selected_in_aof = 0
 
@@ -238,6 +242,7 @@ class _FileChecker:
         with path.open("rb") as file:
             head = file.read(HEADER_BYTES)
         _check_format(path, head)
+        self.expiry.is_aof |= is_rdb(head) or path.suffix == ".aof"
         if is_rdb(head):
             if self.snapshot or self.commands:
                 raise CtlError(f"{path} holds a snapshot, and it is not the first file", CHECK)
@@ -287,7 +292,7 @@ class _FileChecker:
         for argv in commands:
             name = argv[0].lower()
             if name == b"select":
-                self._selected = database(argv[-1])
+                self._selected, self.expiry.is_aof = database(argv[-1]), True
             elif name not in _DROPPED and (name != b"cluster" or b"".join(argv[1:2]).lower() == b"flushslot"):
                 self._write(name, argv)
 
@@ -299,23 +304,9 @@ class _FileChecker:
         if self._selected != self._selected_in_aof:
             self._selected_in_aof = self._selected
             self._aof.write(encode_command([b"SELECT", self._selected]))
-        self._aof.write(encode_command(_as_propagated(name, argv)))
+        self._aof.write(encode_command(self.expiry.replayed(name, argv)))
         self.commands[name] += 1
         self.databases |= databases(argv, self._selected)
-
-
-def _as_propagated(name: bytes, argv: Argv) -> Argv:
-    """A TTL that is not positive deletes at once. Servers write that as a deletion, since nothing expires
-    in a replay, but a file for `redis-cli --pipe` may have it as it is.
-    """
-    if name in _EXPIRING and len(argv) >= 3 and _NOT_POSITIVE.fullmatch(argv[2]):
-        if not name.startswith(b"h") and len(argv) == 3:
-            return b"DEL", argv[1]
-        fields = argv[5:]
-        has_no_condition = [each.lower() for each in argv[2:5]] == [b"0", b"fields", b"%d" % len(fields)]
-        if name.startswith(b"h") and has_no_condition:
-            return b"HDEL", argv[1], *fields
-    return argv
 
 
 def _is_end_mark(path: Path, offset: int) -> bool:

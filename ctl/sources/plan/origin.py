@@ -28,7 +28,8 @@ class FileContents:
     """What the source's files hold: `base_keys` keys, and then a number of `commands`.
 
     `snapshot` is an RDB file with the result; None if the files are empty. `torn` says what is truncated,
-    and `skipped` what else is left out, such as commands that failed, and why.
+    and `skipped` what else is left out, such as commands that failed, and why. The result `depends_on_clock`
+    of this machine if there are relative TTLs or the like.
     """
 
     snapshot: Path | None
@@ -37,6 +38,7 @@ class FileContents:
     commands: int = 0
     torn: str = ""
     skipped: Mapping[str, str] = field(default_factory=dict)
+    depends_on_clock: bool = False
 
 
 @dataclass(frozen=True, slots=True)

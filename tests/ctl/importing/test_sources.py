@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -274,10 +274,40 @@ def test_a_ttl_of_zero_in_a_file_deletes_at_once(
     lines = (
         *("RPUSH list old", "EXPIRE list 0", "RPUSH list new"),
         *("SET count 5", "PEXPIRE count -1", "INCR count"),
-        *("SET kept 1 EX 100", "EXPIRE kept 0 NX", "PERSIST kept"),
+        *("SET zero 5", "EXPIREAT zero 0", "INCR zero", "SET past 5", "PEXPIREAT past 1000", "INCR past"),
+        *("SET gone 1 EXAT 1", "HSETEX named FIELDS 1 EX 0"),
         *("HSET hash a 1 b 2", "HEXPIRE hash 0 FIELDS 1 a", "HINCRBY hash a 5"),
     )
-    (path := tmp_path / "pipe.resp").write_bytes(b"".join(encode_command(line.split()) for line in lines))
-    ctl("import", str(path), "--addr", target.address, "--yes")
-    reads = ("LRANGE list 0 -1", "GET count", "GET kept", "HMGET hash a b")
-    assert [target.call(*line.split()) for line in reads] == [[b"new"], b"1", b"1", [b"5", b"2"]]
+    ctl("import", write_commands(tmp_path / "pipe.resp", lines), "--addr", target.address, "--yes")
+    reads = ("LRANGE list 0 -1", "HMGET hash a b", "HGET named EX", "GET gone")
+    assert [target.call(*line.split()) for line in reads] == [[b"new"], [b"5", b"2"], b"0", None]
+    assert [target.call("GET", key) for key in ("count", "zero", "past")] == [b"1"] * 3
+
+
+def write_commands(path: Path, lines: Iterable[str]) -> str:
+    path.write_bytes(b"".join(encode_command(line.split()) for line in lines))
+    return str(path)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *(f"EXPIRE a 0 {condition}" for condition in ("NX", "XX", "GT", "LT")),
+        *("EXPIREAT a 1 NX", "HEXPIRE a 0 NX FIELDS 1 f", "HGETEX a EX 0 FIELDS 1 f"),
+        *("SET a 1 EXAT 1", "GETEX a PXAT 1", "MSETEX 2 b 1 a 1 PXAT 1", "RESTORE a 1 payload ABSTTL"),
+    ],
+)
+def test_a_file_whose_expiry_cannot_be_replayed_is_refused(
+    line: str, target: Side, ctl: Any, tmp_path: Path
+) -> None:
+    path = write_commands(tmp_path / "pipe.resp", ["SET other 1", line, "DEL a"])
+    for verb, *options in (["import", "--yes"], ["import", "--dry-run"], ["verify"]):
+        assert "a time that has passed" in ctl(verb, path, "--addr", target.address, *options, status=1)
+    assert not target.data()
+
+
+@pytest.mark.parametrize(("name", "first"), [("a.aof", "PING"), ("copy", "SELECT 0")])
+def test_nothing_expires_in_an_aof(name: str, first: str, target: Side, ctl: Any, tmp_path: Path) -> None:
+    lines = (first, "SET a 1 PXAT 1000", "PEXPIREAT a 2000", "INCR a", "PERSIST a")
+    ctl("import", write_commands(tmp_path / name, lines), "--addr", target.address, "--yes")
+    assert target.call("GET", "a") == b"2"
