@@ -1,9 +1,9 @@
 """Gives the expiry times in a file the effect that they have when a client sends them, or refuses the file.
 
-Nothing expires in a replay. That is right for an AOF: its times are absolute, in milliseconds, and the server
-has logged each expiry as a deletion. But in a file for `redis-cli --pipe`, a time that has *passed* deletes
-at once, and the next command must find the key gone. So a plain EXPIRE of that kind becomes a deletion. Other
-commands are replayed as they are, which is right as long as no later command names their keys.
+Nothing expires in a replay. That is right for an AOF: its times are absolute, and the server has logged each
+expiry as a deletion. But in a file for `redis-cli --pipe`, a time that has *passed* deletes at once, and the
+next command must find the key gone. So a plain EXPIRE of that kind becomes a deletion. Other commands are
+replayed as they are, which is right as long as no later command names their keys.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class FileExpiry:
         if (time := _time_in(name, argv)) is None:
             self.depends_on_clock |= name in _SCRIPTS
             return argv
-        if not self._has_passed(time):
+        if not self._has_passed(name, time):
             self.depends_on_clock |= time.is_relative
             return argv
         if (deletion := _as_deletion(name, argv)) is not None:
@@ -68,8 +68,9 @@ class FileExpiry:
         self._expired_by |= dict.fromkeys(expired, name)
         return argv
 
-    def _has_passed(self, time: _Time) -> bool:
-        is_logged = self.is_aof and time.option == b"pxat"
+    def _has_passed(self, name: bytes, time: _Time) -> bool:
+        """Servers log times in milliseconds, but Redis leaves the EXAT of MSETEX as it is."""
+        is_logged = self.is_aof and (time.option == b"pxat" or name == b"msetex")
         return time.ms <= (0 if time.is_relative or is_logged else self.now_ms)
 
 

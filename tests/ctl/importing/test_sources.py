@@ -308,6 +308,6 @@ def test_a_file_whose_expiry_cannot_be_replayed_is_refused(
 
 @pytest.mark.parametrize(("name", "first"), [("a.aof", "PING"), ("copy", "SELECT 0")])
 def test_nothing_expires_in_an_aof(name: str, first: str, target: Side, ctl: Any, tmp_path: Path) -> None:
-    lines = (first, "SET a 1 PXAT 1000", "PEXPIREAT a 2000", "INCR a", "PERSIST a")
+    lines = (first, "SET a 1 PXAT 1000", "PEXPIREAT a 2000", "MSETEX 1 a 1 EXAT 3", "INCR a", "PERSIST a")
     ctl("import", write_commands(tmp_path / name, lines), "--addr", target.address, "--yes")
     assert target.call("GET", "a") == b"2"
