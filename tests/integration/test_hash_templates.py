@@ -66,18 +66,21 @@ def test_after_a_restart_from_an_aof_of_commands():
 def fill_with_gaps(call):
     """Returns their memory. The hashes have the same names, in more orders than a write compares."""
     chance, names = random.Random(1), [f"a rather long name {number}" for number in range(12)]
+    fill = """for i = 1, 40 do
+        redis.call('HSET', KEYS[1] .. i, unpack(ARGV))
+        redis.call('HDEL', KEYS[1] .. i, ARGV[i % 12 * 2 + 1])
+    end"""
     for order in range(80):
         chance.shuffle(names)
-        pairs = [each for name in names for each in (name, 1)]
-        for number in range(40):
-            call("HSET", f"{{b}}{order}:{number}", *pairs)
-    for key in call("KEYS", "*"):
-        call("HDEL", key, chance.choice(names))
+        call("EVAL", fill, 1, f"{{b}}{order}:", *(each for name in names for each in (name, 1)))
     return size_of_keys(call)
 
 
 def size_of_keys(call):
-    return sum(call("MEMORY", "USAGE", key) for key in call("KEYS", "*"))
+    total = """local size = 0
+    for _, key in ipairs(redis.call('KEYS', '*')) do size = size + redis.call('MEMORY', 'USAGE', key) end
+    return size"""
+    return call("EVAL", total, 1, "{b}")
 
 
 @pytest.mark.extended
