@@ -22,7 +22,6 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import require_own_addresses
-from ctl.execute.rolling import require_complete
 from ctl.plan.failover import (
     Failover,
     Mode,
@@ -31,6 +30,7 @@ from ctl.plan.failover import (
     majority_remedy,
     plan_failover,
     possible_loss,
+    require_complete,
 )
 from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import OnEvent, StageStarted, Waiting

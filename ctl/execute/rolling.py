@@ -18,7 +18,7 @@ from ctl.execute.failover import UNDONE, FailoverReport, Interruption, run_failo
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, pause_after
 from ctl.execute.restart import Restarter
-from ctl.plan.failover import best_replica, plan_failover
+from ctl.plan.failover import best_replica, plan_failover, require_complete
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import count, listed
 
@@ -176,19 +176,3 @@ def unwell(snapshot: ClusterSnapshot, nodes: int) -> str:
     if any(view.owners() != owners for view in snapshot.views):
         return "nodes disagree on the slot map"
     return ""
-
-
-def require_complete(snapshot: ClusterSnapshot, replica: str) -> None:
-    """Raises CtlError if a planned failover to this replica would lose writes."""
-    if lacks := lacking(snapshot, replica):
-        raise CtlError(
-            lacks, "It must not take over. Restart it first, so that it copies all data of its primary."
-        )
-
-
-def lacking(snapshot: ClusterSnapshot, node: str) -> str:
-    """A message if the node lacks writes despite its link: it did not know a command, or refused one."""
-    member = snapshot.member(node)
-    if member is None or member.view is None or member.view.info.get("unexpected_error_replies", "0") == "0":
-        return ""
-    return f"{member.name} could not apply everything that its primary sent"

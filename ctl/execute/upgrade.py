@@ -39,14 +39,22 @@ from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
-from ctl.execute.rolling import lacking, out_of_service, unwell
+from ctl.execute.rolling import out_of_service, unwell
 from ctl.execute.settings import current_settings
 from ctl.execute.users import delete_users, give_users, save, users_of
 from ctl.inspection import PAUSE_USER
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
+from ctl.plan.failover import lacking
 from ctl.plan.findings.stopped import NOT_RUNNING
-from ctl.plan.rolling import PERSISTENCE, outage, require_persistence, require_settled_slots, without_replica
+from ctl.plan.rolling import (
+    PERSISTENCE,
+    outage,
+    require_no_skips,
+    require_persistence,
+    require_settled_slots,
+    without_replica,
+)
 from ctl.plan.steps import Event, Note, OnEvent, PlanError
 from ctl.plan.users import Users, is_changed
 from ctl.plan.voters import SWITCH_BACK
@@ -124,6 +132,7 @@ class _NodeUpgrade:
                 snapshot = await self._until(self._unwell, 0)
             try:
                 require_settled_slots(snapshot)
+                require_no_skips(snapshot)
             except PlanError as error:
                 raise RevertedError(error.text, error.hint) from error
             users = await users_of(self._context.fleet, member.view.address) or {}

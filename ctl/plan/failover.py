@@ -14,6 +14,7 @@ from typing import Literal
 
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.durable import confirmation
+from ctl.plan.findings.streams import COPY_AGAIN
 from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.plan.voters import FORCE, is_gone, lost_majority, surviving_voters
@@ -102,6 +103,20 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
         require_no_skew([replica], [primary])
     _require_data(replica, mode)
     return Failover(replica, primary, mode)
+
+
+def require_complete(snapshot: ClusterSnapshot, replica: str) -> None:
+    """Raises PlanError if a planned failover to this replica would lose writes."""
+    if lacks := lacking(snapshot, replica):
+        raise PlanError(lacks, f"It must not take over. {COPY_AGAIN}")
+
+
+def lacking(snapshot: ClusterSnapshot, node: str) -> str:
+    """A message if the node lacks writes despite its link: it did not know a command, or refused one."""
+    member = snapshot.member(node)
+    if member is None or member.view is None or member.view.info.get("unexpected_error_replies", "0") == "0":
+        return ""
+    return f"{member.name} could not apply everything that its primary sent"
 
 
 def override_option(node: Member) -> str:

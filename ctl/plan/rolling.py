@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from ctl.plan.change import Restart, Step, TrialStart
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.engines import check_compatible, lacks_voters
-from ctl.plan.failover import find_one
+from ctl.plan.failover import find_one, require_complete
 from ctl.plan.findings.finding import names
+from ctl.plan.findings.streams import has_skipped
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.plan.unsharded import refusal
 from ctl.plan.voters import voter_steps
@@ -32,6 +33,13 @@ def require_health(snapshot: ClusterSnapshot, why: str) -> None:
         raise PlanError(f"{names(behind, 'is')} not in sync with {whose}", "Wait until the link is up.")
     for primary in snapshot.slot_owners:
         require_no_skew(snapshot.replicas_of(primary.node_id), [primary])
+    require_no_skips(snapshot)
+
+
+def require_no_skips(snapshot: ClusterSnapshot) -> None:
+    """Raises PlanError if a replica lacks writes. It may take over, and a restart would only hide the gap."""
+    for replica in filter(has_skipped, snapshot.replicas):
+        require_complete(snapshot, replica.node_id)
 
 
 def require_settled_slots(snapshot: ClusterSnapshot) -> None:

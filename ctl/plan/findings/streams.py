@@ -14,6 +14,8 @@ from ctl.plan.findings.finding import Finding, count
 from ctl.snapshot import Member
 
 _OF_DATABASES = ("DB index", "cluster mode")
+COPY_AGAIN = "Stop it, remove its dump.rdb and start it again, so that it copies all data."
+"""With that file it would continue where it stopped, and no longer report what it has skipped."""
 
 
 def stream_error(replica: Member) -> str:
@@ -58,7 +60,7 @@ def stream_errors(inspection: Inspection) -> Iterator[Finding]:
                 f"{replica.name} has skipped {count(failed, 'command')} that it could not apply",
                 "It may lack their writes, which are lost if it takes over. Its log names the commands.",
                 (replica.node_id,),
-                "Stop it, remove its dump.rdb and start it again, so that it copies all data.",
+                COPY_AGAIN,
             )
 
 

@@ -9,8 +9,8 @@ import click
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import EXIT_FAILED, CtlError
 from ctl.execute.gather import require_own_addresses
-from ctl.execute.rolling import lacking
 from ctl.plan.clocks import skew
+from ctl.plan.failover import lacking
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
 from ctl.render.console import say

@@ -112,15 +112,26 @@ def test_create_keeps_a_cluster_that_served_after_its_ctl_was_killed(ctl: Any, c
     assert send(port, "GET a") == "kept"
 
 
-def test_a_replica_that_has_skipped_writes_is_not_promoted(ctl: Any, create: Create) -> None:
+def test_a_replica_that_has_skipped_writes_is_not_promoted(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 1, "--server", program("redis-server"))
     ctl("stop", str(port + 1))
     conf = ctl.directory / str(port + 1) / "node.conf"
     conf.write_text(conf.read_text() + 'rename-command LPUSH ""\n')
     ctl("start")
+    wait_until(lambda: send(port + 1, "INFO")["master_link_status"] == "up", "the replica is in sync")
+    ctl("upgrade", "--out", plan := str(tmp_path / "plan"))
     send(port, "LPUSH list 1")
     wait_until(lambda: send(port + 1, "INFO")["unexpected_error_replies"], "the replica has skipped it")
     assert "could not apply everything" in ctl("failover", str(port + 1), status=1)
+    assert "remove its dump.rdb" in ctl("upgrade", "--dry-run", status=1)
+    assert "could not apply everything" in ctl("apply", plan, "--yes", status=1)
+    assert "could not apply everything" in type(ctl)(ctl.directory, "drill")("kill", *BRIEFLY, status=1)
+    ctl("stop", str(port + 1))
+    conf.with_name("dump.rdb").unlink()
+    ctl("start")
+    wait_until(lambda: send(port + 1, "INFO")["master_link_status"] == "up", "the replica is in sync again")
+    ctl("failover", str(port + 1))
+    assert send(port + 1, "LLEN list") == 1
 
 
 def test_sentinels_remove_nothing_while_the_primary_is_dead(
