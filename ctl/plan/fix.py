@@ -142,7 +142,7 @@ def plan_fix(inspection: Inspection, collisions: Sequence[DuplicateKey], wishes:
 
 
 def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
-    """The member to forget. Raises PlanError if it answers, or a replica of it does."""
+    """The member to forget. Raises PlanError if it or one of its replicas may still run."""
     member = find_one(snapshot, name)
     if member.reachable:
         raise PlanError(
@@ -160,6 +160,12 @@ def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
             f"other nodes still reach {member.name}, and a live node cannot be forgotten",
             f"Stop it, or wait until they have lost it. For ctl: {member.reason}.",
         )
+    for replica in snapshot.replicas_of(member.node_id):
+        if not is_gone(snapshot, replica):
+            raise PlanError(
+                f"{member.name} has a replica that other nodes still reach, {replica.name}",
+                f"Promote it once it answers, or stop it to give up its keys. For ctl: {replica.reason}.",
+            )
     return member
 
 

@@ -244,6 +244,14 @@ def test_a_node_that_answers_or_has_a_successor_is_not_forgotten(clusters: Any) 
         diagnose(clusters, clusters.build(*specs), wishes=FixOptions(forget=("7000",)))
 
 
+def test_a_primary_is_not_forgotten_while_only_ctl_is_cut_off_from_its_replica(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    specs[0].answers = specs[3].answers = False
+    snapshot = clusters.build(*specs, edit={(viewer, "a"): {"flags": {"fail"}} for viewer in "bcyz"})
+    with pytest.raises(PlanError, match="has a replica that other nodes still reach"):
+        diagnose(clusters, snapshot, wishes=FixOptions(forget=("7000",), cover_uncovered=True))
+
+
 def test_a_plan_can_be_written_and_read_back(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[1].epoch = 1
