@@ -22,16 +22,19 @@ from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import require_own_addresses
+from ctl.plan.clocks import takeover_risk
 from ctl.plan.failover import (
     Failover,
     Mode,
     after_override,
     already_promoted,
+    lacking,
     majority_remedy,
     plan_failover,
     possible_loss,
     require_complete,
 )
+from ctl.plan.findings.streams import has_skipped
 from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.plan.voters import FORCE_WARNING, lost_majority, voter_risks, voter_steps
@@ -103,6 +106,10 @@ def command(
             and planned.replica.view.record_state in ("active", "missing")
         ):
             warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")
+        if has_skipped(planned.replica):
+            warn(stderr(), f"{lacking(snapshot, planned.replica.node_id)}. Those writes are lost.")
+        if skewed := takeover_risk(snapshot, [planned.replica], planned.primary):
+            warn(stderr(), skewed)
         question = f"Promote {planned.replica.name} {_in_place_of(planned)}? Writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
         now = snapshot if yes and planned.voters is None else run(lambda: look(where))

@@ -17,3 +17,8 @@ def steady_us() -> int:
 
 def steady_ms() -> int:
     return steady_us() // 1000
+
+
+def clock_step_ms() -> int:
+    """How far this machine's clock has been set forward since ctl started."""
+    return round(time.time() * 1000) - steady_ms()

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Member
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import span
 
 TOLERANCE_MS = 10_000
@@ -33,6 +33,12 @@ def skew(takers: Iterable[Member], givers: Iterable[Member]) -> Skew | None:
     ahead, behind = max(least, key=least.__getitem__), min(most, key=most.__getitem__)
     by_ms = least[ahead] - most[behind]
     return Skew(ahead, behind, by_ms) if by_ms > TOLERANCE_MS else None
+
+
+def takeover_risk(snapshot: ClusterSnapshot, replicas: Iterable[Member], primary: Member) -> str:
+    """A sentence if one of the replicas is ahead of the primary, or of another node while that is silent."""
+    found = skew(replicas, [primary] if primary.view else snapshot.members)
+    return f"{found.ahead.name} would expire keys early: {found}." if found else ""
 
 
 def offset_from_ctl_ms(member: Member, step_ms: int) -> int:

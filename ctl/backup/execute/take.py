@@ -49,7 +49,7 @@ from ctl.execute.gather import gather, reply_text
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
 from ctl.execute.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
 from ctl.execute.settings import current_settings
-from ctl.execute.steady_time import steady_ms
+from ctl.execute.steady_time import clock_step_ms
 from ctl.execute.users import shared_users
 from ctl.inspection import user_digest
 from ctl.plan.clocks import offset_from_ctl_ms
@@ -420,7 +420,7 @@ def _notes(snapshot: ClusterSnapshot, takers: list[ShardWriter]) -> list[str]:
     if foreign := sum(taker.tally.foreign for taker in takers):
         keys = count(foreign, "key", "is")
         notes.append(f"{keys} in slots that the node does not own; restore skips such keys.")
-    step_ms = round(time.time() * 1000) - steady_ms()
+    step_ms = clock_step_ms()
     furthest = max(snapshot.slot_owners, key=lambda each: abs(offset_from_ctl_ms(each, step_ms)))
     if offset_ms := offset_from_ctl_ms(furthest, step_ms):
         notes.append(

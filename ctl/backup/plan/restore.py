@@ -17,12 +17,12 @@ from ctl.backup.plan.archive.times import format_time
 from ctl.backup.plan.backup import Manifest, OwnedKeyFilter
 from ctl.backup.plan.selection import KeySelection
 from ctl.inspection import user_digest
-from ctl.plan.clocks import require_no_skew
+from ctl.plan.clocks import offset_from_ctl_ms, require_no_skew
 from ctl.plan.findings.finding import count
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.users import Users
 from ctl.snapshot import Address, ClusterSnapshot
-from ctl.text import slots_named
+from ctl.text import slots_named, span
 
 Existing = Literal["refuse", "replace", "skip"]
 CONFLICTS_KEPT = 1000
@@ -198,6 +198,16 @@ def plan_restore(
         risks.append("The backup is of another cluster.")
     into = f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}"
     return RestorePlan(source.title, (*source.lines, into), tuple(risks), source.time_ms)
+
+
+def early_expiry(snapshot: ClusterSnapshot, step_ms: int) -> list[str]:
+    """A warning if a primary's clock is ahead of ctl's. Either of the two may be the wrong one."""
+    return [
+        f"The clock of {each.name} is {span(offset_ms / 1000)} ahead of ctl's. "
+        "Keys that have expired by that node's clock are left out."
+        for each in snapshot.slot_owners
+        if (offset_ms := offset_from_ctl_ms(each, step_ms)) > 0
+    ][:1]
 
 
 def replaced_primaries(before: ClusterSnapshot, after: ClusterSnapshot) -> list[str]:

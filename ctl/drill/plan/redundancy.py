@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from ctl.plan.autopilot_status import AutopilotStatus
+from ctl.plan.clocks import require_no_skew
 from ctl.plan.steps import PlanError
 from ctl.plan.voters import AUTO
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
@@ -54,6 +55,7 @@ def require_expendable(snapshot: ClusterSnapshot, member: Member) -> None:
             f"a replica of {member.name} has cluster-replica-no-failover, so the shard may not fail over",
             "Turn that off first: `ctl cluster set-config cluster-replica-no-failover no`.",
         )
+    require_no_skew(replicas, [member])
     if not snapshot.is_majority(snapshot.identities - {member.node_id}):
         raise PlanError(
             f"without {member.name} no majority is left to elect a replica",

@@ -9,7 +9,7 @@ import click
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import EXIT_FAILED, CtlError
 from ctl.execute.gather import require_own_addresses
-from ctl.plan.clocks import skew
+from ctl.plan.clocks import takeover_risk
 from ctl.plan.failover import lacking
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
@@ -60,8 +60,8 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
     incomplete = [text for each in snapshot.candidates if (text := lacking(snapshot.servers, each.node_id))]
     for text in incomplete:
         warn(f"{text}. If it is promoted, those writes are lost.")
-    if skewed := skew(snapshot.candidates, [primary]):
-        warn(f"{skewed.ahead.name} would expire keys early: {skewed}.")
+    if skewed := takeover_risk(snapshot.servers, snapshot.candidates, primary):
+        warn(skewed)
     if incomplete or skewed or (is_down and snapshot.unsynced) or not hands_over(leader):
         confirm(f"Replace {primary.name}?", yes=yes, as_json=as_json)
         if not yes and (now := run(lambda: look(where.watch)).primary).address != primary.address:

@@ -71,7 +71,18 @@ def test_a_replica_that_is_ahead_is_promoted_only_by_force(ctl: Any, create: Cre
     assert AHEAD in ctl("failover", str(port + 1), "--yes", status=1)
     assert AHEAD in ctl("upgrade", "--dry-run", status=1)
     assert AHEAD in type(ctl)(ctl.directory, "drill")("kill", "--yes", status=1)
+    assert "would expire keys early" in ctl("failover", str(port + 1), "--force", status=2)
     ctl("failover", str(port + 1), "--force", "--yes")
+
+
+def test_a_restore_warns_if_the_whole_cluster_is_ahead(
+    ctl: Any, create: Create, clocks: Clocks, tmp_path: Path
+) -> None:
+    port = create(1, 0, clocks.option)
+    ctl("backup", backup := str(tmp_path / "backup"))
+    assert "ahead of" not in ctl("restore", backup, "--replace", "--dry-run")
+    clocks.set(port, HOUR_S)
+    assert f"{AHEAD} ctl's" in ctl("restore", backup, "--replace", "--dry-run")
 
 
 def test_sentinels_are_asked_for_a_replica_that_is_ahead_only_after_a_confirmation(

@@ -123,6 +123,7 @@ def test_a_replica_that_has_skipped_writes_is_not_promoted(ctl: Any, create: Cre
     send(port, "LPUSH list 1")
     wait_until(lambda: send(port + 1, "INFO")["unexpected_error_replies"], "the replica has skipped it")
     assert "could not apply everything" in ctl("failover", str(port + 1), status=1)
+    assert "could not apply everything" in ctl("failover", str(port + 1), "--force", status=2)
     assert "remove its dump.rdb" in ctl("upgrade", "--dry-run", status=1)
     assert "could not apply everything" in ctl("apply", plan, "--yes", status=1)
     assert "could not apply everything" in type(ctl)(ctl.directory, "drill")("kill", *BRIEFLY, status=1)

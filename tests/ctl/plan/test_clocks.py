@@ -7,8 +7,10 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.clocks import skew
-from ctl.snapshot import ClockOffset
+from ctl.drill.plan.redundancy import require_expendable
+from ctl.plan.clocks import skew, takeover_risk
+from ctl.plan.steps import PlanError
+from ctl.snapshot import ClockOffset, ClusterSnapshot
 
 
 @pytest.mark.parametrize(
@@ -26,3 +28,28 @@ def test_a_slow_reply_is_no_lead(
     )
     found = skew([taker], [giver])
     assert (found and found.by_ms) == by_ms
+
+
+def with_lead(snapshot: ClusterSnapshot, node: str) -> ClusterSnapshot:
+    leads_ms = (3_600_000 * (view.myself.node_id == node) for view in snapshot.views)
+    views = (replace(v, clock=ClockOffset(ms, ms)) for v, ms in zip(snapshot.views, leads_ms, strict=True))
+    return replace(snapshot, views=tuple(views))
+
+
+def test_the_replica_of_a_dead_primary_is_compared_with_the_other_nodes(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    specs[0].answers = False
+    snapshot = with_lead(clusters.build(*specs), clusters.node_id("x"))
+    primary = snapshot.member(clusters.node_id("a"))
+    assert primary is not None
+    assert "would expire keys early" in takeover_risk(
+        snapshot, snapshot.replicas_of(primary.node_id), primary
+    )
+
+
+def test_a_primary_is_not_destroyed_if_its_replica_is_ahead(clusters: Any) -> None:
+    snapshot = with_lead(clusters.build(*clusters.three_shards()), clusters.node_id("x"))
+    primary, replica, *_ = snapshot.members
+    require_expendable(snapshot, replica)
+    with pytest.raises(PlanError, match="would expire early"):
+        require_expendable(snapshot, primary)

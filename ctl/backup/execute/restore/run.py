@@ -28,6 +28,7 @@ from ctl.backup.plan.restore import (
     SourceFile,
     absent_users,
     check_target,
+    early_expiry,
     how_to_continue,
     plan_restore,
     replaced_primaries,
@@ -41,7 +42,7 @@ from ctl.execute.gather import gather
 from ctl.execute.lock import KEY, locked
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.routes import SlotRouter
-from ctl.execute.steady_time import steady_ms, steady_us
+from ctl.execute.steady_time import clock_step_ms, steady_ms, steady_us
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
@@ -114,7 +115,8 @@ async def look_at(
         plan = plan_restore(source, snapshot, into.existing, 0, databases)
         nodes = tuple(view.address for view in snapshot.views)
         there = await shared_users(fleet, nodes)
-        return replace(into, seeds=nodes), replace(plan, risks=(*plan.risks, *absent_users(source, there)))
+        risks = (*plan.risks, *early_expiry(snapshot, clock_step_ms()), *absent_users(source, there))
+        return replace(into, seeds=nodes), replace(plan, risks=risks)
 
 
 async def restore(
