@@ -10,8 +10,8 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.inspection import inspection_of
 from ctl.inspection import parse_functions
-from ctl.plan.change import Move, Step
-from ctl.plan.clocks import require_no_skew
+from ctl.plan.change import Step
+from ctl.plan.clocks import require_no_early_expiry
 from ctl.plan.findings.slots import AWAIT_HANDOVER, strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_not_ahead, require_other_copy
 from ctl.snapshot import ClusterSnapshot, Member
@@ -22,9 +22,7 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
     """Raises PlanError if a node whose data the steps give up may have the only copy of some keys, or if
     moved keys would expire early.
     """
-    for move in (step for step in steps if isinstance(step, Move)):
-        if (source := snapshot.member(move.source)) and (target := snapshot.member(move.target)):
-            require_no_skew([target], [source])
+    require_no_early_expiry(snapshot, steps)
     members = given_up(snapshot, steps)
     for member in members:
         if member.view and (slots := member.view.undecided_slots - member.line.slots):

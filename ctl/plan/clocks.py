@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from ctl.plan.change import Failover, Move, Step
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import span
@@ -56,3 +57,17 @@ def require_no_skew(takers: Iterable[Member], givers: Iterable[Member]) -> None:
     """Raises PlanError if keys of a giver would expire early on a taker."""
     if found := skew(takers, givers):
         raise PlanError(f"{found}, so keys would expire early there", SET_CLOCKS)
+
+
+def require_no_early_expiry(snapshot: ClusterSnapshot, steps: Iterable[Step]) -> None:
+    """Raises PlanError if a move or a failover would give keys to a node that is ahead."""
+    for step in steps:
+        match step:
+            case Move():
+                taker, giver = snapshot.member(step.target), snapshot.member(step.source)
+            case Failover() if taker := snapshot.member(step.node):
+                giver = snapshot.member(taker.line.primary_id or "")
+            case _:
+                continue
+        if taker and giver:
+            require_no_skew([taker], [giver])

@@ -19,6 +19,11 @@ from ctl.errors import CtlError
 from ctl.execute.autopilot_status import read_status
 from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
+from ctl.execute.only_copy import require_other_copies
+from ctl.execute.slots.capacity import find_shortages
+from ctl.plan.capacity import require_no_shortages
+from ctl.plan.change import Change
+from ctl.snapshot import ClusterSnapshot
 
 
 async def preview(where: ChangeTarget, spec: Spec) -> list[Decision]:
@@ -38,14 +43,28 @@ async def preview(where: ChangeTarget, spec: Spec) -> list[Decision]:
         if spec.rebalance == "load":
             await trio.sleep(FIRST_RATE_S)
             await sampler.sample(fleet, snapshot, spec)
-    decisions = first
-    try:
-        for decision in forecast(spec, replace(observation, loads=sampler.loads)):
-            if isinstance(decision, Act):
-                yield_to_others(where, snapshot, decision.change)
-            elif isinstance(decision, Settled) and sampler.error:
-                raise sampler.error
-            decisions.append(decision)
-    except CtlError as error:
-        decisions.append(Blocked(error.text, error.hint))
+        nodes = replace(snapshot, views=(*snapshot.views, *observation.outsiders))
+        decisions = first
+        try:
+            for decision in forecast(spec, replace(observation, loads=sampler.loads)):
+                if isinstance(decision, Act):
+                    yield_to_others(where, snapshot, decision.change)
+                    await _require_movable(fleet, nodes, decision.change)
+                elif isinstance(decision, Settled) and sampler.error:
+                    raise sampler.error
+                decisions.append(decision)
+        except CtlError as error:
+            decisions.append(Blocked(error.text, error.hint))
     return decisions
+
+
+async def _require_movable(fleet: Fleet, nodes: ClusterSnapshot, change: Change) -> None:
+    """Asks the nodes what a run asks before it moves slots. Raises CtlError.
+
+    They cannot answer for slots that an earlier action has yet to give to their source.
+    """
+    owned = {member.node_id: member.line.slots for member in nodes.slot_owners if member.reachable}
+    moves = [move for move in change.moves if move.source in owned and not move.slots - owned[move.source]]
+    if moves:
+        await require_other_copies(fleet, nodes, moves)
+        require_no_shortages(await find_shortages(fleet, nodes, moves))

@@ -35,6 +35,7 @@ class Projection:
         self.voters = tuple(snapshot.named_voters)
         self.facts = dict(inspection.facts)
         self.infos = {node: dict(view.info) for node, view in views.items()}
+        self._clocks = {node: view.clock for node, view in views.items()}
         self.known = {node: view.by_id.keys() - {node} for node, view in views.items()}
         self.lines = {line.node_id: line for view in views.values() for line in view.lines}
         self.lines |= {node: replace(view.myself, address=view.address) for node, view in views.items()}
@@ -62,7 +63,7 @@ class Projection:
         myself = replace(line, flags=line.flags - {"fail"} | {"myself"})
         assert line.address is not None, "it answers there"
         lines = (myself, *(self.lines[other] for other in sorted(self.known[node])))
-        return NodeView(line.address, lines, {"cluster_state": "ok"}, info)
+        return NodeView(line.address, lines, {"cluster_state": "ok"}, info, self._clocks.get(node))
 
     def update(self, node: str, **fields: Any) -> None:
         self.lines[node] = replace(self.lines[node], **fields)

@@ -18,9 +18,12 @@ from ctl.autopilot.plan.history import History, subject_of
 from ctl.autopilot.plan.spares import spares
 from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.survey import Survey
-from ctl.plan.change import Change, Leave, SetVoters
+from ctl.plan.change import Change, Failover, Leave, SetVoters
+from ctl.plan.clocks import require_no_early_expiry
 from ctl.plan.durable import confirmation
+from ctl.plan.failover import require_complete
 from ctl.plan.records import awaited_record
+from ctl.plan.steps import PlanError
 from ctl.plan.voters import voter_noun
 from ctl.text import count, listed, slots_named
 from gossip.slots import SlotSet
@@ -111,7 +114,22 @@ def _obstacle(survey: Survey) -> Wait | Blocked | None:
 def _decisions(survey: Survey, *rules: Rule) -> Iterator[Proposal]:
     """The decisions of the rules, without the actions that must not be tried now."""
     for decision in (each for rule in rules for each in rule(survey)):
-        yield _postponed(survey, decision.change) or decision if isinstance(decision, Act) else decision
+        if isinstance(decision, Act):
+            yield _refused(survey, decision.change) or _postponed(survey, decision.change) or decision
+        else:
+            yield decision
+
+
+def _refused(survey: Survey, change: Change) -> Blocked | None:
+    """Why the change would lose keys. Its run would refuse it too, but a dry run must say so."""
+    try:
+        require_no_early_expiry(survey.snapshot, change.steps)
+        for step in change.steps:
+            if isinstance(step, Failover):
+                require_complete(survey.snapshot, step.node)
+    except PlanError as error:
+        return Blocked(error.text, error.hint)
+    return None
 
 
 def _postponed(survey: Survey, change: Change) -> Wait | Blocked | None:

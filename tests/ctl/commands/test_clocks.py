@@ -61,6 +61,8 @@ def test_keys_are_neither_moved_nor_restored_to_a_primary_that_is_ahead(
         for mode in ("--dry-run", "--yes"):
             assert AHEAD in ctl(*verb, mode, status=1)
     assert AHEAD in ctl("apply", plan, "--yes", status=1)
+    (shape := tmp_path / "shape.toml").write_text("shards = 1\nreplicas = 1\n")
+    assert AHEAD in ctl("autopilot", str(shape), "--dry-run", status=1)
     assert send(ahead + 1, "GET a") == "kept"
     ctl("remove-node", str(ahead), "--yes")
 

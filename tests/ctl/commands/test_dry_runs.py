@@ -11,6 +11,7 @@ import pytest
 from ctl.commands.apply import read_plan
 from ctl.execute.journal import Journal, journals_of
 from ctl.execute.lock import KEY
+from small_clusters import Create, send
 
 pytestmark = pytest.mark.extended
 
@@ -43,3 +44,17 @@ def test_a_dry_run_needs_the_lock_and_no_unfinished_change(
     other = ctl.cluster.node_id(ctl.cluster.nodes[1])
     ctl("call", "--node", str(port), "CLUSTER", "SETSLOT", "0", "MIGRATING", other)
     refused("fix", "is not ctl's lock")
+
+
+def test_the_autopilot_foresees_that_a_move_is_refused(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 0)
+    (shape := tmp_path / "shape.toml").write_text("shards = 1\nreplicas = 1\n")
+    dry_run = ("autopilot", str(shape), "--dry-run")
+    send(port + 1, "SETRANGE a 20000000 x")
+    send(port, "CONFIG SET maxmemory 16mb")
+    assert "maxmemory" in ctl(*dry_run, status=1)
+    send(port, "CONFIG SET maxmemory 0")
+    assert "move" in ctl(*dry_run)
+    code = "#!lua name=alone\nredis.register_function('f', function() return 1 end)"
+    ctl("call", "--node", str(port + 1), "FUNCTION", "LOAD", code)
+    assert "the function library alone" in ctl(*dry_run, status=1)
