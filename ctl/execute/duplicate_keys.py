@@ -4,7 +4,8 @@ A node serves a key in a slot that it does not own only after ASKING, and only w
 Otherwise only the key's name is known (a `KeyVersion` without a digest).
 
 A copy's digest is the hash of its DUMP payload without version and checksum. Sets, hashes and sorted sets
-have no fixed order in a payload (each server has its own hash seed), so their sorted members are hashed.
+have no fixed order in a payload (each server has its own hash seed), so their sorted members are hashed,
+with the expiry times of a hash's fields.
 
 Reading a value resets its idle time on a server without CLIENT NO-TOUCH. Then all copies are read or none, so
 that ctl never makes one of them look newer.
@@ -125,7 +126,17 @@ async def _digest(fleet: Fleet, address: Address, key: bytes, kind: bytes, dump:
         [reply] = await asking(fleet, address, [(name, key, *rest)], db=db)
         if not isinstance(reply, ReplyError):
             content = kind + b"".join(_members(kind, reply))
+            if kind == b"hash" and isinstance(reply, list):
+                content += await _field_expiry(fleet, address, key, reply[::2], db)
     return hashlib.sha256(content).hexdigest()[:DIGEST_LENGTH]
+
+
+async def _field_expiry(fleet: Fleet, address: Address, key: bytes, fields: list[Reply], db: int) -> bytes:
+    """Empty if no field expires, as on a server without HPEXPIRETIME."""
+    names = sorted(field for field in fields if isinstance(field, bytes))
+    [reply] = await asking(fleet, address, [("HPEXPIRETIME", key, "FIELDS", len(names), *names)], db=db)
+    times_ms = reply if isinstance(reply, list) else []
+    return b"".join(b" %d@%d" % (at, ms) for at, ms in enumerate(times_ms) if isinstance(ms, int) and ms >= 0)
 
 
 def _members(kind: bytes, reply: Reply) -> list[bytes]:

@@ -135,6 +135,15 @@ def test_a_replica_that_has_skipped_writes_is_not_promoted(ctl: Any, create: Cre
     assert send(port + 1, "LLEN list") == 1
 
 
+def test_hashes_with_different_ttls_of_fields_are_two_values(ctl: Any, create: Create) -> None:
+    target = create(2, 0)
+    send(source := target + 1, "DEL a", "HSET a f v g w", "HEXPIRE a 5000 FIELDS 1 f")
+    half_move(source, target, "COPY")
+    assert "the same" in ctl("fix", "--dry-run", status=None)
+    send(source, "HEXPIRE a 60 FIELDS 1 f")
+    assert "two values" in ctl("fix", "--yes", status=1)
+
+
 def test_sentinels_remove_nothing_while_the_primary_is_dead(
     watched: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
