@@ -34,6 +34,10 @@ from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.plan.convergence import unmet_condition
 from ctl.sentinel.snapshot import SentinelSnapshot
 
+UNSAVED = (
+    "A restarted node loses the users and settings that are not in its files, and deleted users may return. "
+    "Save them first, with CONFIG REWRITE, and ACL SAVE for an ACL file."
+)
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
@@ -104,6 +108,8 @@ def drill(
     else:
         planned, snapshot = run(lambda: _plan_watched(watch, kind, planning))
         opts = _opts(planned, where, options, snapshot.down_after_ms, (watch, snapshot))
+    if kind in ("kill", "restart-rolling") and options.get("fault_command") and where.local is None:
+        planned = replace(planned, risks=(*planned.risks, UNSAVED))
     if not as_json:
         print_plan(stderr(), planned)
     question = f"Do this to {'these servers' if watch else 'the cluster'}?"
