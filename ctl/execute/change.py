@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -299,6 +300,7 @@ class ChangeRunner:
         self._on_event = on_event
         self._done = set(found.done) if found else set()
         self._begun = set(found.begun) if found else set()
+        self._users = found.users if found else {}
         self._begun_earlier = frozenset(self._begun)
         self._undone: set[int] = set()
         self._last = -1
@@ -407,6 +409,8 @@ class ChangeRunner:
             self._done.add(number)
             return
         started = self._begin([number], title)
+        self._context.recorded_users = self._users.get(number)
+        self._context.record_users = partial(self._journal.users, number)
         undone = undo_of(step) if backward else None
         if undone is not None:
             await steps.undo(self._context, step, undone)

@@ -22,6 +22,7 @@ from ctl.execute.local.save_state import keeping_edits
 from ctl.execute.lock import Lock
 from ctl.plan.change import Roster
 from ctl.plan.passwords import DEFAULT, NODES
+from ctl.plan.rolling import FormerUsers
 from ctl.plan.steps import Waiting
 from ctl.snapshot import Address, ClusterSnapshot, Member
 
@@ -40,6 +41,7 @@ class ChangeContext:
     `joins_replica` says that a node which joins becomes a replica next.
     With `renew_ids`, a removed node gets a new id, since the members refuse its old one for a minute.
     With `delete_first`, a local node that leaves is deleted before it is forgotten, which cannot be undone.
+    `record_users` writes to the journal for the current step; `recorded_users` is what an earlier run wrote.
     """
 
     deployment: Deployment
@@ -62,6 +64,8 @@ class ChangeContext:
     joins_replica: bool = False
     renew_ids: bool = False
     delete_first: bool = False
+    record_users: Callable[[FormerUsers], None] = lambda _: None
+    recorded_users: FormerUsers | None = None
     shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
 

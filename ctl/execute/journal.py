@@ -5,6 +5,7 @@ Each line is a JSON document, written and fsync'd before the action that it name
     {"kind": "plan", "format": 1, "plan": {…}}      first; the whole plan, as `--out` writes it
     {"kind": "begin", "step": 3}                    before a step
     {"kind": "slots", "step": 3, "slots": […]}      before a group of slots is opened
+    {"kind": "users", "step": 3, "own": {…}, …}     before a command restarts a node; see `FormerUsers`
     {"kind": "done", "step": 3}                     all nodes agree on the step's result
     {"kind": "direction", "word": "rollback"}       from here on the steps are undone
 
@@ -28,7 +29,7 @@ import json
 import os
 import secrets
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from time import sleep, strftime
 from typing import TYPE_CHECKING
@@ -41,6 +42,7 @@ from ctl.snapshot import ClusterSnapshot
 if TYPE_CHECKING:
     from ctl.plan.change import Change
     from ctl.plan.change_file import Json
+    from ctl.plan.rolling import FormerUsers
 
 FORMAT = 1
 AUTOPILOT = "autopilot"
@@ -92,7 +94,8 @@ def _temporary_directory() -> Path | None:
 class UnfinishedChange:
     """An unfinished change: its plan, the started and the finished steps, and whether it was rolling back.
 
-    `path` is None when there is no journal, and open slots were found instead.
+    `path` is None when there is no journal, and open slots were found instead. `users` is by step, for
+    the restarts that were interrupted.
     """
 
     path: Path | None
@@ -100,6 +103,7 @@ class UnfinishedChange:
     begun: frozenset[int]
     done: frozenset[int]
     rolling_back: bool
+    users: Mapping[int, FormerUsers] = field(default_factory=dict)
 
     @property
     def rests(self) -> bool:
@@ -164,6 +168,10 @@ class Journal:
 
     def slots(self, step: int, slots: Iterable[int]) -> None:
         self._write({"kind": "slots", "step": step, "slots": list(slots)})
+
+    def users(self, step: int, users: FormerUsers) -> None:
+        run_id, own, shared = users
+        self._write({"kind": "users", "step": step, "run_id": run_id, "own": {**own}, "shared": {**shared}})
 
     def done(self, step: int) -> None:
         self._write({"kind": "done", "step": step})
@@ -262,7 +270,7 @@ def read(path: Path) -> UnfinishedChange | None:
         change = change_of(head["plan"])
         begun, done = _numbers(rest, "begin"), _still_done(rest)
         directions = [r["word"] for r in rest if r["kind"] == "direction"]
-        return UnfinishedChange(path, change, begun, done, bool(directions) and directions[-1] == "rollback")
+        return UnfinishedChange(path, change, begun, done, directions[-1:] == ["rollback"], _users(rest))
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -285,6 +293,23 @@ def _still_done(records: Iterable[Mapping[str, Json]]) -> frozenset[int]:
         elif reached := _numbers([record], "begin"):
             done &= frozenset(range(min(reached)))
     return done
+
+
+def _users(records: Iterable[Mapping[str, Json]]) -> dict[int, FormerUsers]:
+    """The users that nodes have yet to get back, by step. Raises ValueError."""
+    from ctl.plan.rolling import FormerUsers  # as in `Journal.create`
+
+    found: dict[int, FormerUsers] = {}
+    for record in records:
+        match record:
+            case {"kind": "done", "step": int(step)}:
+                found.pop(step, None)
+            case {"kind": "users", "step": int(step), "own": dict(own), "shared": dict(shared)}:
+                rules = ({name: str(text) for name, text in users.items()} for users in (own, shared))
+                found[step] = FormerUsers(str(record["run_id"]), *rules)
+            case {"kind": "users"}:
+                raise ValueError("a record of users is incomplete")
+    return found
 
 
 def _numbers(records: Iterable[Mapping[str, Json]], kind: str) -> frozenset[int]:

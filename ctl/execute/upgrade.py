@@ -41,7 +41,7 @@ from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
 from ctl.execute.rolling import out_of_service, unwell
 from ctl.execute.settings import current_settings
-from ctl.execute.users import delete_users, give_users, save, users_of
+from ctl.execute.users import delete_users, give_users, save, shared_users, users_of
 from ctl.inspection import PAUSE_USER
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
@@ -49,6 +49,7 @@ from ctl.plan.failover import lacking
 from ctl.plan.findings.stopped import NOT_RUNNING
 from ctl.plan.rolling import (
     PERSISTENCE,
+    FormerUsers,
     outage,
     require_no_skips,
     require_persistence,
@@ -122,11 +123,12 @@ class _NodeUpgrade:
         member = snapshot.member(self._step.node)
         if member is None:
             raise CtlError(f"{self._name} is no longer a member", "Make the plan again.")
-        users: Users = {}
         only_copy = ""
         if member.view is not None:
             if self._has_it(member):
-                await self._until_believed(BusContact(self._step.node))
+                after = await self._until_believed(BusContact(self._step.node))
+                if self._context.recorded_users:
+                    await self._give_back(await self._former_users(after), after)
                 return
             if self._unwell(snapshot):
                 snapshot = await self._until(self._unwell, 0)
@@ -135,14 +137,17 @@ class _NodeUpgrade:
                 require_no_skips(snapshot)
             except PlanError as error:
                 raise RevertedError(error.text, error.hint) from error
-            users = await users_of(self._context.fleet, member.view.address) or {}
+            users = await self._former_users(snapshot)
             if self._step.server:
                 await self._keep()
                 self._files().forget()  # a killed ctl may have left some, which a revert would load
             only_copy = await self._secure_only_copy(snapshot)
-        elif self._step.server:
-            cluster, node = self._local()
-            await protect_replicas(cluster, [] if node.running else [node], self._context.fleet, self._note)
+        else:
+            users = await self._former_users(snapshot)
+            if self._step.server:
+                cluster, node = self._local()
+                down = [] if node.running else [node]
+                await protect_replicas(cluster, down, self._context.fleet, self._note)
         context, seen = self._context, self._context.interruption
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
@@ -219,6 +224,24 @@ class _NodeUpgrade:
             self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
             await save_data(self._context.fleet, member.view.address)
         return written
+
+    async def _former_users(self, snapshot: ClusterSnapshot) -> Users:
+        """The users that the node must have after its restart; empty if they are unknown.
+
+        An interrupted run may have restarted it already, so those that ctl cannot save go into the journal.
+        """
+        context, member = self._context, snapshot.member(self._step.node)
+        view = member.view if member else None
+        own = (await users_of(context.fleet, view.address) if view else None) or {}
+        if self._step.server:
+            return own
+        shared = await shared_users(context.fleet, (v.address for v in snapshot.views if v is not view))
+        run_id, recorded = view.info.get("run_id", "") if view else "", context.recorded_users
+        if recorded and recorded.run_id != run_id:
+            return recorded.updated(shared)
+        if own:
+            context.record_users(FormerUsers(run_id, own, shared))
+        return own
 
     async def _give_back(self, users: Users, snapshot: ClusterSnapshot) -> None:
         """Restores the users that were in none of the node's files.

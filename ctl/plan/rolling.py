@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
+from ctl.inspection import user_digest
 from ctl.plan.change import Restart, Step, TrialStart
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.engines import check_compatible, lacks_voters
@@ -13,6 +15,7 @@ from ctl.plan.findings.finding import names
 from ctl.plan.findings.streams import has_skipped
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.plan.unsharded import refusal
+from ctl.plan.users import Users
 from ctl.plan.voters import voter_steps
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
@@ -123,6 +126,24 @@ class Upgrade:
 
     members: tuple[Member, ...]
     risks: tuple[str, ...]
+
+
+class FormerUsers(NamedTuple):
+    """The users of the process `run_id` before its restart, and those that all other nodes shared then."""
+
+    run_id: str
+    own: Users
+    shared: Users
+
+    def updated(self, shared: Users) -> Users:
+        """`own`, with what has changed on the other nodes since: a deleted user must not come back."""
+        deleted = self.shared.keys() - shared.keys()
+        changed = {
+            name: rules
+            for name, rules in shared.items()
+            if name not in self.shared or user_digest(self.shared[name]) != user_digest(rules)
+        }
+        return {name: rules for name, rules in self.own.items() if name not in deleted} | changed
 
 
 def plan_upgrade(

@@ -381,6 +381,33 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
             subprocess.run([program("redis-cli"), "-p", str(each), "SHUTDOWN", "NOSAVE"], check=False)
 
 
+@pytest.mark.parametrize("verb", ["resume", "rollback"])
+def test_a_node_gets_its_users_back_after_an_interrupted_restart(
+    ctl: Any, create: Create, redis_server_path: str, tmp_path: Path, verb: str
+) -> None:
+    port = create(2, 1, "--server", redis_server_path)
+    for each in (port, port + 1):
+        send(each, "ACL SETUSER deleted", "CONFIG REWRITE", "ACL DELUSER deleted")
+        send(each, "ACL SETUSER unsaved", "ACL SETUSER deleted-meanwhile")
+    send(port + 1, "ACL SETUSER only-here")
+    cli, state = program("redis-cli"), f"{tmp_path}/failed"
+    command = (
+        f"{cli} -p $NODE_PORT SHUTDOWN NOSAVE; "
+        f"{redis_server_path} {ctl.directory}/$NODE_PORT/node.conf --daemonize yes; "
+        f"until {cli} -p $NODE_PORT PING; do :; done; ! mkdir {state}"
+    )
+    where = ("--addr", f"127.0.0.1:{port}", "--yes")
+    try:
+        wait_until(lambda: send(port + 1, "INFO")["master_link_status"] == "up", "the replica is in sync")
+        ctl("upgrade", str(port + 1), "--restart-command", command, *where, status=1)
+        ctl("call", "ACL", "DELUSER", "deleted-meanwhile", *where[:2])
+        ctl("call", "ACL", "SETUSER", "added-meanwhile", *where[:2])
+        ctl(verb, *where)
+        assert send(port + 1, "ACL USERS") == ["added-meanwhile", "default", "only-here", "unsaved"]
+    finally:
+        subprocess.run([cli, "-p", str(port + 1), "SHUTDOWN", "NOSAVE"], check=False)
+
+
 def test_servers_with_sentinels_keep_users_and_settings(
     watched: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
@@ -575,3 +602,10 @@ def test_servers_with_sentinels_follow_an_included_file(
     shared.write_text("timeout 600\n")
     watched("start")
     assert node(port).config_get("timeout") == {"timeout": "600"}
+
+
+def test_a_drill_by_commands_warns_of_unsaved_users(ctl: Any, create: Create) -> None:
+    commands = ("--addr", f"127.0.0.1:{create(2, 1)}", "--fault-command", "true", "--heal-command", "true")
+    for kind in ("kill", "restart-rolling"):
+        said = type(ctl)(ctl.directory, "drill")(kind, *commands, status=2)
+        assert "deleted users may return" in " ".join(said.split())
