@@ -29,9 +29,11 @@ DRILL = (
 )
 
 
-@pytest.mark.parametrize(("shards", "replicas"), [(1, 2), pytest.param(3, 1, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    ("shards", "replicas", "voters"), [(1, 2, 3), pytest.param(3, 1, 5, marks=pytest.mark.slow)]
+)
 def test_every_node_is_replaced_and_no_write_is_lost(
-    ctl: Any, tmp_path: Path, shards: int, replicas: int
+    ctl: Any, tmp_path: Path, shards: int, replicas: int, voters: int
 ) -> None:
     history = str(tmp_path / "history")
     with Cluster(shards=shards, replicas=replicas, voters=shards < 3, config=DURABLE) as cluster:
@@ -40,7 +42,7 @@ def test_every_node_is_replaced_and_no_write_is_lost(
         cluster.primary_of("key").call("SET", "key", "value")
         report = drill.json(*DRILL, "--max-lost", "0", "--history", history)
         assert {node.node_id for node in cluster.nodes}.isdisjoint(original.values())
-        assert (len(cluster.nodes), len(cluster.voters)) == (len(original), 3)
+        assert (len(cluster.nodes), len(cluster.voters)) == (len(original), voters)
         assert cluster.primary_of("key").call("GET", "key") == b"value"
     assert (report["verdict"], report["lost"]) == ("passed", [])
     assert sorted(each["node"] for each in report["replacements"]) == sorted(original)
