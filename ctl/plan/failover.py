@@ -14,7 +14,6 @@ from typing import Literal
 
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.durable import confirmation
-from ctl.plan.findings.streams import COPY_AGAIN
 from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.plan.voters import FORCE, is_gone, lost_majority, surviving_voters
@@ -24,6 +23,8 @@ from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
 _LACKS_DATA = ("not-in-sync", "behind", "unproven-files", "unusable-peer", "below-floor")
+COPY_AGAIN = "Stop it, remove its dump.rdb and start it again, so that it copies all data."
+"""For a replica that has skipped a command. With that file it would continue, and no longer report that."""
 
 
 @dataclass(frozen=True, slots=True)

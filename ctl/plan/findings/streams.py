@@ -10,12 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ctl.inspection import Inspection
+from ctl.plan.failover import COPY_AGAIN
 from ctl.plan.findings.finding import Finding, count
 from ctl.snapshot import Member
 
 _OF_DATABASES = ("DB index", "cluster mode")
-COPY_AGAIN = "Stop it, remove its dump.rdb and start it again, so that it copies all data."
-"""With that file it would continue where it stopped, and no longer report what it has skipped."""
 
 
 def stream_error(replica: Member) -> str:
