@@ -111,16 +111,14 @@ def has_freed_database(before: Mapping[str, str], now: Mapping[str, str]) -> boo
 
     Redis frees the keys of FLUSHALL and FLUSHDB in the background. It counts the command only after that,
     and never if the client has left. But it counts the keys at once, together with large values that are
-    deleted one by one. Those easily outnumber a small database, so that must also have shrunk.
+    deleted one by one. Those easily outnumber a small database, so all but the largest must also have shrunk.
     """
     if not is_since(server_name(now), _COUNTS_FLUSHES_LATE):
         return False
     freed = sum(int(now.get(name, 0)) - int(before.get(name, 0)) for name in _FREED)
-    left = keys_by_database(now)
-    return any(
-        2 * freed > keys and (keys >= _MANY_KEYS or 2 * left.get(db, 0) < keys)
-        for db, keys in keys_by_database(before).items()
-    )
+    had, left = keys_by_database(before), keys_by_database(now)
+    many = max([_MANY_KEYS, *had.values()])
+    return any(2 * freed > keys and (keys == many or 2 * left.get(db, 0) < keys) for db, keys in had.items())
 
 
 def has_reset_statistics(before: Mapping[str, str], now: Mapping[str, str]) -> bool:

@@ -223,3 +223,10 @@ def test_what_may_be_an_uncounted_flush(
         for keys, total in ((had, "7"), (has, str(7 + freed)))
     )
     assert has_freed_database(before, now) == may_be_flushed
+
+
+def test_freed_values_that_outnumber_a_smaller_database_are_no_flush() -> None:
+    before = {"redis_version": "8.8.0", "db0": "keys=30000,expires=0", "db1": "keys=1000,expires=0"}
+    now = before | {"lazyfreed_objects": "1000"}
+    assert not has_freed_database(before, now)
+    assert has_freed_database(before, now | {"db1": "keys=1,expires=0"})
