@@ -41,7 +41,7 @@ from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
 from ctl.execute.rolling import out_of_service, unwell
 from ctl.execute.settings import current_settings
-from ctl.execute.users import delete_users, give_users, save, shared_users, users_of
+from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
 from ctl.inspection import PAUSE_USER
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
@@ -57,7 +57,7 @@ from ctl.plan.rolling import (
     without_replica,
 )
 from ctl.plan.steps import Event, Note, OnEvent, PlanError
-from ctl.plan.users import Users, is_changed
+from ctl.plan.users import Users, is_changed, shared
 from ctl.plan.voters import SWITCH_BACK
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from ctl.text import listed
@@ -235,12 +235,12 @@ class _NodeUpgrade:
         own = (await users_of(context.fleet, view.address) if view else None) or {}
         if self._step.server:
             return own
-        shared = await shared_users(context.fleet, (v.address for v in snapshot.views if v is not view))
+        others = await reported_users(context.fleet, (v.address for v in snapshot.views if v is not view))
         run_id, recorded = view.info.get("run_id", "") if view else "", context.recorded_users
         if recorded and recorded.run_id != run_id:
-            return recorded.updated(shared)
+            return recorded.updated(others)
         if own:
-            context.record_users(FormerUsers(run_id, own, shared))
+            context.record_users(FormerUsers(run_id, own, shared(others)[0]))
         return own
 
     async def _give_back(self, users: Users, snapshot: ClusterSnapshot) -> None:

@@ -27,13 +27,18 @@ async def users_of(fleet: Fleet, node: Address) -> dict[str, str] | None:
 
 async def shared_users(fleet: Fleet, nodes: Iterable[Address]) -> dict[str, str]:
     """The users that are identical on all nodes that report theirs. Raises UnreachableError."""
+    return shared(await reported_users(fleet, nodes))[0]
+
+
+async def reported_users(fleet: Fleet, nodes: Iterable[Address]) -> list[dict[str, str]]:
+    """The users of each node that reports them. Raises UnreachableError."""
     found: dict[Address, dict[str, str] | None] = dict.fromkeys(nodes)
 
     async def one(node: Address) -> None:
         found[node] = await users_of(fleet, node)
 
     await concurrently(partial(one, node) for node in found)
-    return shared([users for users in found.values() if users is not None])[0]
+    return [users for users in found.values() if users is not None]
 
 
 async def give_users(fleet: Fleet, node: Address, server: str, wanted: Users) -> list[str]:

@@ -15,7 +15,7 @@ from ctl.plan.findings.finding import names
 from ctl.plan.findings.streams import has_skipped
 from ctl.plan.steps import ArgumentError, PlanError
 from ctl.plan.unsharded import refusal
-from ctl.plan.users import Users
+from ctl.plan.users import Users, shared
 from ctl.plan.voters import voter_steps
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
@@ -135,12 +135,12 @@ class FormerUsers(NamedTuple):
     own: Users
     shared: Users
 
-    def updated(self, shared: Users) -> Users:
-        """`own`, with what has changed on the other nodes since: a deleted user must not come back."""
-        deleted = self.shared.keys() - shared.keys()
+    def updated(self, others: Sequence[Users]) -> Users:
+        """`own`, with what has changed on all the other nodes since: a deleted user must not come back."""
+        deleted = set(self.shared).difference(*others) if others else set()
         changed = {
             name: rules
-            for name, rules in shared.items()
+            for name, rules in shared(others)[0].items()
             if name not in self.shared or user_digest(self.shared[name]) != user_digest(rules)
         }
         return {name: rules for name, rules in self.own.items() if name not in deleted} | changed

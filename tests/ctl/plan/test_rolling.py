@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.rolling import Upgrade, plan_upgrade
+from ctl.plan.rolling import FormerUsers, Upgrade, plan_upgrade
 from ctl.plan.steps import PlanError
 
 SAVED = {"save": "3600 1", "appendonly": "no"}
@@ -53,3 +53,17 @@ def test_save_points_do_not_count_if_the_node_exits_without_saving(clusters: Any
 def test_an_unhealthy_cluster_is_not_upgraded(clusters: Any) -> None:
     with pytest.raises(PlanError, match="not all slots are served"):
         plan_upgrade(clusters.build(*clusters.three_shards()[1:3]), (), {}, allow_outage=True)
+
+
+@pytest.mark.parametrize(
+    ("others", "expected"),
+    [
+        ([{}, {}], {}),
+        ([{"app": "on"}, {}], {"app": "on"}),
+        ([{"app": "on"}, {"app": "off"}], {"app": "on"}),
+        ([{"app": "off"}, {"app": "off"}], {"app": "off"}),
+        ([], {"app": "on"}),
+    ],
+)
+def test_a_resumed_restart_follows_only_what_all_other_nodes_agree_on(others, expected) -> None:
+    assert FormerUsers("run", {"app": "on"}, {"app": "on"}).updated(others) == expected
