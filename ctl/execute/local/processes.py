@@ -69,7 +69,7 @@ def spawn_forks(
     assert process.stdin is not None
     assert process.stdout is not None
     try:
-        with process, process.stdin, process.stdout:
+        with process.stdin, process.stdout:
             with suppress(BrokenPipeError):  # it has exited; its standard error says why
                 args = (arg for arguments in nodes for arg in arguments)
                 process.stdin.write(b"".join(os.fsencode(arg) + b"\0" for arg in args) + b"\0")
@@ -79,6 +79,7 @@ def spawn_forks(
                 with suppress(BrokenPipeError):  # all the nodes have already exited
                     process.stdin.write(bytes(len(nodes)))
     finally:
+        process.wait()  # after Ctrl-C, `with process` would give up in a quarter of a second
         with (
             open(complaints, "rb") as errors,
             open(log, "ab", opener=partial(os.open, mode=0o640)) as output,

@@ -144,17 +144,20 @@ async def test_forks_start_once_they_are_recorded(tmp_path: Path) -> None:
     assert await terminate(processes, timeout_s=10, kill=True) == []
 
 
-async def test_forks_exit_unless_they_were_recorded(tmp_path: Path) -> None:
+@pytest.mark.parametrize("exit_s", [0, 0.5])
+async def test_forks_exit_unless_they_were_recorded(tmp_path: Path, exit_s: float) -> None:
     recorded: list[Process] = []
+    forking = begin([sys.executable, "-c", f"{FORKING}import time; time.sleep({exit_s})"])
 
     def start_and_stop() -> None:
-        with spawn_forks(begin([sys.executable, "-c", FORKING]), NODES, tmp_path / "log") as processes:
+        with spawn_forks(forking, NODES, tmp_path / "log") as processes:
             recorded.extend(processes)
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
         start_and_stop()
     assert len(recorded) == 2
+    assert forking.process.returncode == 0
     await wait_until_async(lambda: not any(map(is_running, recorded)), "both have ended")
 
 
