@@ -29,6 +29,7 @@ def calls_of(client: Any, *args: str) -> int:
 
 @pytest.mark.usefixtures("no_collections")
 def test_one_more_library_is_as_much_work_among_many(client: Any) -> None:
+    client.call("CONFIG", "SET", "slowlog-log-slower-than", -1)  # its entries take calls too
     client.call("FUNCTION", "LOAD", LIBRARY.format("first", "first"))
     alone = calls_of(client, "FUNCTION", "LOAD", LIBRARY.format("second", "second"))
     for number in range(300):
