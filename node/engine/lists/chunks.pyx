@@ -8,15 +8,19 @@ A change in the middle renumbers the chunks on the shorter side.
 The array of chunks also has spare capacity at both ends, so adding a chunk there does not move the others.
 
 A list with a `depth` (list-compress-depth) compresses all but that many chunks at each end, with LZF. Its
-chunks hold 16 KB, because short ones compress badly. A reader decompresses one chunk at a time into a shared
-buffer, and leaves the list as it is. A writer compresses the chunks that it has changed before it returns.
+chunks hold 16 KB, because short ones compress badly. A reader decompresses one chunk at a time into the thread's
+cache, and leaves the list as it is. A writer compresses the chunks that it has changed before it returns.
+
+Only a push makes the ends plain, because neither a removal nor a copy may take more memory. A pop narrows the
+range of a compressed chunk, and a loaded list is compressed as a whole.
 
 A shadow (shadows.pyx) may share the memory of a chunk: `_unshare` it before writing to it, and free it with `free_part`.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t
-from libc.string cimport memcpy, memmove
+from libc.string cimport memcpy, memmove, memset
 
+from node.base.atomics cimport add_int64
 from node.base.parallel cimport THREADS_MAX, thread_number
 from node.engine.files.lzf cimport pack, unpack
 from node.engine.lists.runs cimport (
@@ -31,6 +35,8 @@ cdef enum:
     CHUNK_BYTES = 4096  # of text
     COMPRESSED_CHUNK_BYTES = 16384  # of text, in a list with a depth
     COMPRESSED_BYTES_MAX = 1 << 20  # a longer string is not compressed, as in RDB files
+    CACHED_CHUNKS = 32
+    CACHED_BYTES = COMPRESSED_CHUNK_BYTES + CHUNK_ITEMS
     OPENED_CHUNKS_MAX = 2  # added by one change
     CLOSED_CHUNKS = 256  # freed per step
     JOINED_ITEMS = 128  # two neighbours are merged if together they have no more than this
@@ -42,16 +48,30 @@ cdef enum:
     SPARSE_CAPACITY = 16  # chunks; a larger array shrinks when it is three quarters empty
     BLOCK_BYTES = 8  # the allocator's overhead per block
 
-cdef (unsigned char*)[THREADS_MAX] _scratches
+
+cdef struct Packed:  # precedes the LZF data of a compressed chunk
+    int64_t serial  # identifies the content, wherever it moves
+    uint32_t size, count  # when it was compressed: the bytes of sizes and text, and the strings
 
 
-cdef unsigned char* _scratch() noexcept nogil:
-    """The thread's buffer. It takes memory only as far as it has been used, and is not counted."""
-    cdef unsigned char** scratch = &_scratches[thread_number()]
-    if scratch[0] == NULL:
-        scratch[0] = <unsigned char*> allocate(COMPRESSED_BYTES_MAX)
-        count_heap(-<Py_ssize_t> allocated_bytes(scratch[0]))
-    return scratch[0]
+cdef struct Cache:  # decompressed chunks, at their serial modulo CACHED_CHUNKS
+    int64_t[CACHED_CHUNKS] serials
+    unsigned char[CACHED_CHUNKS][CACHED_BYTES] chunks
+    unsigned char[COMPRESSED_BYTES_MAX] scratch  # for a longer one, and for compressing
+
+
+cdef (Cache*)[THREADS_MAX] _caches
+cdef int64_t _last_serial = 1
+
+
+cdef Cache* _cache() noexcept nogil:
+    """The thread's cache. It takes memory only as far as it has been used, and is not counted."""
+    cdef Cache** cache = &_caches[thread_number()]
+    if cache[0] == NULL:
+        cache[0] = <Cache*> allocate(sizeof(Cache))
+        count_heap(-<Py_ssize_t> allocated_bytes(cache[0]))
+        memset(cache[0].serials, 0, sizeof(cache[0].serials))
+    return cache[0]
 
 
 cdef inline uint32_t _chunk_bytes(const BigList* big) noexcept nogil:
@@ -102,51 +122,73 @@ cdef void _compress(BigList* big, Chunk* chunk) noexcept nogil:
     cdef size_t size = chunk.count + chunk.end - chunk.start, packed = 0
     _fit(big, chunk)
     if size <= COMPRESSED_BYTES_MAX:
-        packed = pack(<const unsigned char*> chunk.memory, size, _scratch())
-    if not packed:
+        packed = pack(<const unsigned char*> chunk.memory, size, _cache().scratch)
+    if not packed or sizeof(Packed) + packed >= size:
         chunk.state = INCOMPRESSIBLE
         return
+    cdef Packed* head = <Packed*> allocate_movable(sizeof(Packed) + packed)
+    head[0] = Packed(add_int64(&_last_serial, 1), <uint32_t> size, chunk.count)
+    memcpy(head + 1, _cache().scratch, packed)
     free_part(&big.head, chunk.memory)
-    chunk.memory = <char*> memcpy(allocate_movable(packed), _scratch(), packed)
-    chunk.state, chunk.slots, chunk.capacity = COMPRESSED, 0, <uint32_t> packed
+    chunk.memory, chunk.state, chunk.slots, chunk.capacity = <char*> head, COMPRESSED, 0, <uint32_t> (sizeof(Packed) + packed)
 
 
 cdef Run decompressed_run(const Chunk* chunk) noexcept nogil:
-    """The strings of a compressed chunk, in the thread's buffer."""
-    cdef unsigned char* scratch = _scratch()
+    """The strings of a compressed chunk, in the thread's cache."""
+    cdef const Packed* head = <const Packed*> chunk.memory
+    cdef Cache* cache = _cache()
+    cdef size_t at = head.serial % CACHED_CHUNKS
+    cdef unsigned char* plain = &cache.scratch[0] if head.size > CACHED_BYTES else &cache.chunks[at][0]
     cdef Run run
-    unpack(<const unsigned char*> chunk.memory, chunk.capacity, scratch, chunk.count + chunk.end)
-    run.sizes, run.count = scratch, chunk.count
-    run.start = <const char*> &scratch[chunk.count]
-    run.end = run.start + chunk.end
+    if cache.serials[at] != head.serial:
+        unpack(<const unsigned char*> (head + 1), chunk.capacity - sizeof(Packed), plain, head.size)
+        if head.size <= CACHED_BYTES:
+            cache.serials[at] = head.serial
+    run.sizes, run.count = plain + chunk.first, chunk.count
+    run.start, run.end = <const char*> &plain[head.count + chunk.start], <const char*> &plain[head.count + chunk.end]
     return run
 
 
-cdef inline void _make_plain(BigList* big, Chunk* chunk) noexcept nogil:
-    """Prepares a chunk for a change in place."""
-    cdef char* memory
-    if chunk.state == COMPRESSED:
-        memory = <char*> allocate_movable(chunk.count + chunk.end)
-        unpack(<const unsigned char*> chunk.memory, chunk.capacity, <unsigned char*> memory, chunk.count + chunk.end)
-        free_part(&big.head, chunk.memory)
-        chunk.memory, chunk.slots, chunk.capacity = memory, chunk.count, chunk.end
-    chunk.state = PLAIN
+cdef bint _make_plain(BigList* big, Chunk* chunk) noexcept nogil:
+    """Prepares a chunk for a change in place; returns whether it was compressed."""
+    cdef char* old = chunk.memory
+    if chunk.state != COMPRESSED:
+        chunk.state = PLAIN
+        return False
+    cdef Run run = decompressed_run(chunk)
+    _splice(chunk, &run, cut_of(&run, 0, 0), NULL)
+    free_part(&big.head, old)
+    return True
 
 
-cdef void _apply_depth(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
-    """Compresses or decompresses the chunks from `start` up to `stop`, by their distance from the ends."""
+cdef void _make_ends_plain(BigList* big) noexcept nogil:
     cdef Py_ssize_t at
-    if not big.depth:
-        return
-    for at in range(max(start, 0), min(stop, big.size)):
-        if at < big.depth or at >= big.size - big.depth:
-            _make_plain(big, chunks_of(big) + at)
-        elif chunks_of(big)[at].state == PLAIN:
+    for at in range(min(<Py_ssize_t> big.depth, big.size)):
+        _make_plain(big, chunks_of(big) + at)
+        _make_plain(big, chunks_of(big) + big.size - 1 - at)
+
+
+cdef void compress_ends(BigList* big) noexcept nogil:
+    """Leaves no plain chunk in a list with a depth."""
+    _compress_range(big, 0, min(<Py_ssize_t> big.depth, big.size))
+    _compress_range(big, max(big.size - big.depth, 0), big.size)
+
+
+cdef void _compress_range(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
+    cdef Py_ssize_t at
+    for at in range(start, stop):
+        if chunks_of(big)[at].state == PLAIN:
             _compress(big, chunks_of(big) + at)
 
 
+cdef inline void _apply_depth(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:
+    """Compresses those chunks from `start` up to `stop` that are not near an end."""
+    if big.depth:
+        _compress_range(big, max(start, <Py_ssize_t> big.depth), min(stop, big.size - big.depth))
+
+
 cdef inline void _apply_depth_at_ends(BigList* big) noexcept nogil:
-    """After chunks were added or removed, which changes the distance of others from the ends."""
+    """After chunks were added, which moves others away from the ends."""
     cdef Py_ssize_t reach = <Py_ssize_t> big.depth + OPENED_CHUNKS_MAX
     _apply_depth(big, 0, reach)
     _apply_depth(big, big.size - reach, big.size)
@@ -160,7 +202,9 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
     cdef uint32_t text = <uint32_t> text_bytes(item.size)
     cdef Chunk* chunk = chunks_of(big) + (0 if left or not big.size else big.size - 1)
     cdef unsigned char* sizes
-    if not big.size or chunk.count == CHUNK_ITEMS or (chunk.end - chunk.start + text > _chunk_bytes(big) and chunk.count):
+    if big.depth and big.size and (chunks_of(big)[0].state != PLAIN or chunks_of(big)[big.size - 1].state != PLAIN):
+        _make_ends_plain(big)
+    if not big.size or chunk.count == CHUNK_ITEMS or chunk.end - chunk.start + text > _chunk_bytes(big):
         chunk = _begin_chunk(big, text, left)
     elif left and (not chunk.first or chunk.start < text):
         _widen(big, chunk, text, left, big.size == 1)
@@ -178,12 +222,6 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
         chunk.end += text
     chunk.count += 1
     big.count += 1
-
-
-cdef void push_to_new_chunk(BigList* big, const Item* item) noexcept nogil:
-    """Pushes a string onto the tail, and leaves the last chunk as it is."""
-    _begin_chunk(big, <uint32_t> text_bytes(item.size), False)
-    push_item(big, item, False)
 
 
 cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
@@ -253,7 +291,6 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
             big.first += left
             big.size -= 1
             continue
-        _make_plain(big, chunk)
         run = run_in(chunk)
         if left:
             chunk.start += <uint32_t> (text_at(&run, count) - run.start)
@@ -266,7 +303,6 @@ cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil:
         chunk.count -= <uint8_t> count
         count = 0
     if big.size != size:
-        _apply_depth_at_ends(big)
         _fit_row(big)
 
 
@@ -321,7 +357,6 @@ cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint 
                 chunks[at].count = 0
             else:
                 _remove_from(big, &chunks[at], unwanted, there - gone if from_end else 0, gone)
-                _apply_depth(big, at, at + 1)  # at once, so that the whole list is never decompressed
             removed += gone
             low, high = min(low, at), max(high, at + 1)
         at += -1 if from_end else 1
@@ -335,12 +370,14 @@ cdef void _remove_from(BigList* big, Chunk* chunk, const Item* unwanted, size_t 
     """Removes `count` matches of `unwanted` after the first `skip`, in place."""
     cdef Run run
     cdef char* end
-    _make_plain(big, chunk)
+    cdef bint was_compressed = _make_plain(big, chunk)
     _unshare(big, chunk)
     run = run_in(chunk)
     end = write_without(&run, unwanted, skip, count, <unsigned char*> run.sizes, <char*> run.start)
     chunk.end -= <uint32_t> (run.end - end)
     chunk.count -= <uint8_t> count
+    if was_compressed:
+        _compress(big, chunk)
 
 
 # The array of chunks
@@ -380,14 +417,15 @@ cdef inline bint _are_small(const Chunk* one, const Chunk* other) noexcept nogil
 cdef void _join(BigList* big, Chunk* chunk, Chunk* other) noexcept nogil:
     """Appends the content of `other` to a chunk, and frees it."""
     cdef uint32_t used = chunk.end - chunk.start, more = other.end - other.start
-    _make_plain(big, chunk)
-    _make_plain(big, other)
+    cdef bint was_compressed = _make_plain(big, chunk) | _make_plain(big, other)
     _move(big, chunk, chunk.count + other.count, 0, used + more, 0)
     memcpy(chunk.memory + chunk.count, other.memory + other.first, other.count)
     memcpy(chunk.memory + chunk.slots + used, other.memory + other.slots + other.start, more)
     free_part(&big.head, other.memory)
     chunk.count += other.count
     chunk.end += more
+    if was_compressed:
+        _compress(big, chunk)
 
 
 cdef void _number(BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil:

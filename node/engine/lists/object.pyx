@@ -86,9 +86,9 @@ cdef class List(Held):
         for at in range(big.size):
             chunk, run = chunks_of(big) + at, run_in(chunks_of(big) + at)
             assert chunk.count
-            assert (chunk.state != PLAIN) == (0 < big.depth <= at < big.size - big.depth)
+            assert not 0 < big.depth <= at < big.size - big.depth if chunk.state == PLAIN else big.depth
             if chunk.state == COMPRESSED:
-                assert not chunk.slots and not chunk.first and not chunk.start
+                assert not chunk.slots
             else:
                 assert chunk.first + chunk.count <= chunk.slots
                 assert chunk.start <= chunk.end <= chunk.capacity

@@ -35,7 +35,8 @@ from node.engine.core.table cimport record_at, replace
 from node.engine.core.values cimport Value, register_type, release
 from node.engine.files.listpacks cimport entry_bytes
 from node.engine.lists.chunks cimport (
-    Chunk, Position, chunks_bytes, close_chunks, copy_chunks, drop_items, locate, push_item, put_item, remove_equal, span_bytes,
+    Chunk, Position, chunks_bytes, close_chunks, compress_ends, copy_chunks, drop_items, locate, push_item, put_item, remove_equal,
+    span_bytes,
 )
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
@@ -165,8 +166,10 @@ cdef void shrink(Key* key, const Limits* limits) noexcept nogil:
 
 
 cdef bint fits_record(const BigList* big, size_t bytes_max) noexcept nogil:
-    """Whether the list can be small, in at most `bytes_max` bytes."""
-    return not big.is_quick and big.count < <Py_ssize_t> bytes_max and big.size <= FEW_CHUNKS and small_bytes(big) <= bytes_max
+    """Whether the list can be small, in at most `bytes_max` bytes, and would not grow by that."""
+    if big.is_quick or big.count >= <Py_ssize_t> bytes_max or big.size > FEW_CHUNKS:
+        return False
+    return small_bytes(big) <= min(bytes_max, _bytes(&big.head, 0))
 
 
 cdef size_t small_bytes(const BigList* big) noexcept nogil:
@@ -452,6 +455,7 @@ cdef int finish_list(BigList* big, const Limits* limits, Buffer* to) noexcept no
     shrunk.list_shrunk_entries, shrunk.list_shrunk_bytes = limits.list_entries, limits.list_bytes
     big.is_quick, big.packed_bytes = True, UNKNOWN
     convert_if_small(big, &shrunk)
+    compress_ends(big)
     if not fits_record(big, SMALL_BYTES_MAX):
         append(to, &big, sizeof(big))
         return VALUE

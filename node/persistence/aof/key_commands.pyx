@@ -153,8 +153,8 @@ cdef void _open(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
 
 
 cdef bint _has_notable_ends(const char* record) noexcept nogil:
-    """Whether the plain ends of a compressed list are a notable part of it. Pushes would fill them, and RESTORE does not."""
-    return is_big(record) and 0 < 2 * <int64_t> lists.big_list(record).depth < lists.big_list(record).size <= WHOLE_LIST_CHUNKS_MAX
+    """Whether the ends of a compressed list are a notable part of it. Pushes leave them plain, and RESTORE does not."""
+    return is_big(record) and lists.big_list(record).depth and lists.big_list(record).size <= WHOLE_LIST_CHUNKS_MAX
 
 
 # Collections

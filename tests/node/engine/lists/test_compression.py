@@ -76,7 +76,7 @@ def test_copies_are_compressed(client: Any, node: Node) -> None:
 
 @pytest.mark.parametrize(("depth", "size", "chunks"), [(1, -2, 8), (2, -2, 8), (1, -5, 3)])
 @pytest.mark.parametrize("way", ["RESTORE", "commands"])
-def test_a_copy_has_ends_as_short_as_its_original(
+def test_a_copy_of_a_list_with_short_ends_is_no_larger(
     client: Any, node: Node, depth: int, size: int, chunks: int, way: str
 ) -> None:
     client.call("FLUSHALL")
@@ -94,6 +94,43 @@ def test_a_copy_has_ends_as_short_as_its_original(
     assert client.call("LRANGE", "{q}", 0, -1) == [items[0], *items]
     assert usage(client) <= before + 600
     assert client.call("OBJECT", "ENCODING", "{q}") == encoding
+
+
+@pytest.mark.parametrize(
+    "removal",
+    ["LPOP", "RPOP", "RPOP 21", "LTRIM 1 -2", "LTRIM 20 21", "LTRIM 20 22", "LREM 1 @", "LREM -3 @"],
+)
+def test_neither_a_removal_nor_a_copy_after_it_takes_more_memory(
+    client: Any, node: Node, removal: str
+) -> None:
+    same = b"%1000d" % 0
+    items = [same if number % 8 else b"%1000d" % number for number in range(16 * 5 + 1)]
+    for name, depth in (("plain", 0), ("list", 1)):
+        client.call("CONFIG", "SET", "list-compress-depth", depth)
+        client.call("RPUSH", name, *items)
+        client.call("LPUSH", name, same)
+    command, *arguments = [same if each == "@" else each for each in removal.split()]
+    for _ in items:
+        before = usage(client, "list")
+        assert client.call(command, "list", *arguments) == client.call(command, "plain", *arguments)
+        if not (left := client.call("LRANGE", "plain", 0, -1)):
+            break
+        assert usage(client, "list") <= before + 16
+        client.call("RESTORE", "copy", 0, client.call("DUMP", "list"), "REPLACE")
+        assert usage(client, "copy") <= usage(client, "list") + 100
+        client.call("COPY", "list", "twin", "REPLACE")
+        for name in ("copy", "twin"):
+            client.call("RPUSH", name, "last")
+            assert client.call("LRANGE", name, 0, -1) == [*left, b"last"]
+    node.databases[0].check()
+
+
+def test_many_lists_are_drained_in_turn(client: Any) -> None:
+    for queue in range(40):
+        client.call("RPUSH", queue, *JOBS[queue : queue + 130])
+    for at in range(0, 130, 10):
+        for queue in range(40):
+            assert client.call("LPOP", queue, 10) == JOBS[queue + at : queue + at + 10]
 
 
 def test_a_long_list_is_written_as_commands(client: Any, node: Node) -> None:
