@@ -405,7 +405,7 @@ cdef class Dispatcher(CallStack):
             transaction.slot = call.slot
         cdef size_t needed_bytes = call.request_bytes  # a long request stays in its own buffer
         if capacity != transaction.encoded.copied.capacity:
-            needed_bytes = transaction.encoded.copied.capacity * (2 if list_len(self.log.sinks) else 1)
+            needed_bytes = transaction.encoded.copied.capacity * (3 if list_len(self.log.sinks) else 1)
         if needed_bytes > LARGE_BYTES and call.client.is_connected and not call.client.moves_slots:
             if not call.has_memory(needed_bytes):
                 call.drop_reply(start)
@@ -490,6 +490,9 @@ cdef class Dispatcher(CallStack):
 
     cdef int _call_handler(self, Call call) except -1 nogil:
         cdef size_t start = call.out_bytes
+        if call.in_unit and call.command.flags & (WRITE | MAY_REPLICATE) and not call.from_primary and not self.log.unit_may_grow():
+            call.begin_changes()
+            return call.reply_error(b"OOM not enough memory for more writes in this script or transaction")
         if call.command.engine_handler != NULL:
             if is_parallel and self.lock_set.thread.holds_node_lock:
                 self.lock_set.flush_and_unlock(call.in_unit)

@@ -42,7 +42,9 @@ cdef class PropagationLog:
     cdef Spliced _pending
     cdef int _pending_db, _pending_targets
     cdef Spliced _unit
-    cdef size_t _last  # the offset of the unit's last command
+    cdef size_t _last  # the offset of the unit's last entry
+    cdef size_t _granted_bytes  # up to this size, the unit is known to fit
+    cdef bint _is_full
     cdef bint _is_mixed  # its commands have different targets
     cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's
 
@@ -53,6 +55,7 @@ cdef class PropagationLog:
     cdef int drain(self) except -1 nogil
     cdef int _feed(self, const Spliced* commands) except -1 nogil
     cdef int _failed(self) except -1 with gil
+    cdef bint unit_may_grow(self) noexcept nogil
     cdef int end_unit(self) except -1 nogil
     cdef void drop_unit(self) noexcept nogil
     cdef int _commit(self, int targets) except -1 nogil

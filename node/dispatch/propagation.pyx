@@ -8,7 +8,8 @@ files that include every change.
 
 Several commands may form one *unit*: a transaction, a script, a command together with the keys that it found
 expired. A unit enters the log at its end, wrapped in MULTI and EXEC if it has several commands, so that each
-reader gets all or none. A nested unit is part of the outer one.
+reader gets all or none. A nested unit is part of the outer one. A long unit's buffer passes to the readers
+uncopied, and each of its writes first asks whether that buffer can grow (`unit_may_grow`).
 """
 
 cimport cython
@@ -18,23 +19,28 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy
 
 from node.base.borrowed cimport is_instance, list_item, list_len, raise_pending
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport assert_node_locked, ensure_node_lock
 from node.dispatch.call cimport append_bulk, append_length
 from node.engine.core.buffer cimport KEPT_BYTES, Buffer, append, exempt_buffer
+from node.engine.core.memory cimport is_exhausted
 from node.engine.core.spliced cimport Run, append_range, clear_spliced, close_spliced, joined, lend_if_long, run_at, run_count
 
 cdef enum:
     DRAIN_BYTES = 65536
     MULTI_BYTES = 15
+    UNCHECKED_UNIT_BYTES = 1 << 20
+    COPYING_FACTOR = 2  # a copy of a unit, with spare capacity
 
 cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 
 ctypedef int (*Feeding)(PropagationLog log, const Spliced* commands) noexcept nogil
 
 
-cdef struct Entry:  # in a unit, before `count` encoded commands; not aligned
+cdef struct Entry:  # in a unit, before `count` encoded commands with the same database and targets; not aligned
     size_t size  # of their copied bytes
-    int db, targets, count
+    int db, targets
+    size_t count
 
 
 cdef class TurnWriter:
@@ -124,9 +130,15 @@ cdef class PropagationLog:
 
     cdef Spliced* open(self, int db, int targets, int count) except NULL nogil:
         """Where to append `count` encoded commands to, before `close`. Several need a unit."""
-        cdef Entry entry = Entry(0, db, targets & self.targets, count)
+        cdef Entry last, entry = Entry(0, db, targets & self.targets, count)
         if not self.depth:
             return self._pending_for(db, targets)
+        if self._unit.copied.size:
+            memcpy(&last, self._unit.copied.start + self._last, sizeof(Entry))
+            if last.db == entry.db and last.targets == entry.targets:
+                last.count += count
+                memcpy(self._unit.copied.start + self._last, &last, sizeof(Entry))
+                return &self._unit
         self._is_mixed |= entry.targets != TO_ALL
         self._last = self._unit.copied.size
         append(&self._unit.copied, &entry, sizeof(Entry))
@@ -192,10 +204,19 @@ cdef class PropagationLog:
 
     # Units
 
+    cdef bint unit_may_grow(self) noexcept nogil:
+        """Whether there is memory for another write in the unit. After a refusal there is none, so its writes have no gaps."""
+        cdef size_t size = self._unit.copied.size
+        if size > max(self._granted_bytes, <size_t> UNCHECKED_UNIT_BYTES) and not self._is_full:
+            self._granted_bytes = size + size // 8
+            self._is_full = not can_allocate(size * (1 + COPYING_FACTOR * _copies_of_unit(self)))
+        return not self._is_full and not is_exhausted()
+
     cdef int end_unit(self) except -1 nogil:
         self.depth -= 1
         if self.depth or not self._unit.copied.size:
             return 0
+        lend_if_long(&self._unit)
         if self._is_mixed:
             self._commit(TO_FILES)
             self._commit(TO_REPLICAS)
@@ -207,7 +228,7 @@ cdef class PropagationLog:
     cdef void drop_unit(self) noexcept nogil:
         """Discards the unit's commands, as when the node exits in the middle of it."""
         clear_spliced(&self._unit)
-        self._is_mixed = False
+        self._is_mixed, self._is_full, self._granted_bytes = False, False, 0
 
     cdef int _commit(self, int targets) except -1 nogil:
         """Appends those commands of the unit that have these targets."""
@@ -233,3 +254,13 @@ cdef class PropagationLog:
         if count > 1:
             append(&pending.copied, b"*1\r\n$4\r\nEXEC\r\n", 14)
         return 0
+
+
+cdef size_t _copies_of_unit(PropagationLog log) noexcept nogil:
+    """How often the unit may be copied at its end: for each function, and for each sink if it consists of short runs."""
+    cdef bint has_short_runs = log._last or log._unit.splices.size
+    cdef size_t copies = 0
+    cdef Py_ssize_t at
+    for at in range(list_len(log.sinks)):
+        copies += has_short_runs or not is_instance(list_item(log.sinks, at), <PyObject*> Sink)
+    return copies

@@ -23,6 +23,8 @@ MB = 1 << 20
 MEMBER = "m" * 1024
 TOO_LARGE = "OOM the reply is too large for the available memory or the output buffer limit"
 NO_MEMORY = "OOM not enough memory for this command"
+UNIT_IS_FULL = "OOM not enough memory for more writes in this script or transaction"
+LOGGING = ("--save", "", "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
 
 
 def _limit(pid: int, more_bytes: int) -> None:
@@ -410,7 +412,7 @@ def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     ],
 )
 def test_a_command_needs_memory_for_what_it_propagates(ready_node, command):
-    node = ready_node("--save", "", "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
+    node = ready_node(*LOGGING)
     client = node.connect()
     client.call("XGROUP", "CREATE", "stream", "g", 0, "MKSTREAM")
     fill = """for i = ARGV[1] + 1, ARGV[1] + 5000 do
@@ -439,6 +441,51 @@ def test_the_deliveries_of_all_streams_count_together(ready_node):
     reading = ("XREADGROUP", "GROUP", "g", "c", "COUNT", 400, "STREAMS", *keys, *[">"] * len(keys))
     assert _error(client.call(*reading)) == NO_MEMORY
     assert client.call("XPENDING", 0, "g")[0] == 0
+
+
+@pytest.mark.parametrize(
+    "between", ["", "redis.call('SELECT', i % 2)", "redis.set_repl(i % 2 == 0 and 1 or 3)"], ids=str
+)
+def test_a_script_stops_writing_when_what_it_propagates_does_not_fit(ready_node, between):
+    node = ready_node(*LOGGING, "--enable-debug-command", "yes")
+    client, name = node.connect(), "n" * 500
+    client.call("EVAL", "return 1", 0)
+    _limit(node.process.pid, 60 * MB)
+    script = f"for i = 1, 1e6 do {between} redis.call('INCR', KEYS[1]) end"
+    assert _error(client.call("EVAL", script, 1, name)).startswith(UNIT_IS_FULL)
+    count = client.call("EVAL", "return redis.call('INCR', KEYS[1])", 1, name)
+    assert count > 5000
+    _limit(node.process.pid, 1000 * MB)
+    assert client.call("DEBUG", "LOADAOF") == b"OK"
+    assert int(client.call("GET", name)) == count
+
+
+def test_a_transaction_stops_writing_when_what_it_propagates_does_not_fit(ready_node):
+    node = ready_node(*LOGGING)
+    client, name = node.connect(), "n" * 5000
+    client.call("EVAL", "for i = 1, 50 do redis.call('XADD', KEYS[1], i, 'f', 1) end", 1, name)
+    client.call("XGROUP", "CREATE", name, "g", 0)
+    client.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", name, ">")
+    _limit(node.process.pid, 60 * MB)
+    client.call("MULTI")
+    for _ in range(400):
+        client.call("XAUTOCLAIM", name, "g", "c", 0, 0, "COUNT", 50, "JUSTID")  # an XCLAIM for each entry
+    client.call("DEL", name)
+    client.call("XLEN", name)
+    first, *_, deletion, length = client.call("EXEC")
+    assert (len(first[1]), _error(deletion), length) == (50, UNIT_IS_FULL, 50)
+
+
+def test_a_node_saves_when_a_script_has_filled_its_memory(ready_node):
+    node = ready_node("--save", "3600 1")
+    client = node.connect()
+    client.call("EVAL", "return 1", 0)
+    _limit(node.process.pid, 20 * MB)
+    with suppress(ConnectionError, EOFError):
+        client.call("EVAL", "for i = 1, 1e6 do redis.call('SET', i, ARGV[1]) end", 0, "v" * 400)
+        client.call("PING")  # it exits when its next turn begins
+    assert node.process.wait(60) == 1
+    assert (node.directory / "dump.rdb").exists()
 
 
 def test_an_old_look_at_the_free_memory_does_not_count(ready_node):
