@@ -14,7 +14,8 @@ Data that fitted once must fit again, so strings are compressed as they are stor
 A node that becomes pressed begins a *rescue*: a cycle at full effort that also accepts slightly better
 dictionaries. Until that ends, nothing is evicted or refused, unless memory grows by another `RESCUE_GROWTH`.
 RESTORE and slot imports would use that up, so they wait while a rescue is above the limit. `ctl` stops
-sending just below the limit, so for them it is lower by `_TIGHT_BYTES`.
+sending just below the limit, so for them it is lower by `_TIGHT_BYTES`. They begin no rescue in a cache
+that has evicted since it last had room: it would stall them for seconds, and evict again afterwards.
 
 That holds after the directive is turned off too. A node that may hold compressed strings puts a *hint* in its
 snapshots and in each increment of its AOF: the memory that its data would take plain. If that, or the memory
@@ -83,6 +84,7 @@ class Compression:
         self._changes = context.changes
         self._databases = context.databases
         self._server_state = context.server_state
+        self._stats = context.stats
         self._timers = context.timers
         self._mode = Mode.OFF
         self._is_forced = self._is_pressed = self._has_loaded = False
@@ -90,6 +92,7 @@ class Compression:
         self._is_hinted = self._is_borrowed = False
         self._rescue_bytes: float | None = None  # during a rescue, the excess that is tolerated
         self._rescued_until = loaded_bytes()  # only strings that are loaded beyond this earn another rescue
+        self._evicted_before = 0  # keys, when the node last had room
         self._cycle: Iterator[float] | None = None
         self._changes_seen = -1  # at the start of the last cycle
         self._next_cycle_s = self._next_slice_s = self._cpu_s = self._longest_slice_s = 0.0
@@ -170,7 +173,7 @@ class Compression:
 
     @property
     def _has_arrivals(self) -> bool:
-        return loaded_bytes() > self._rescued_until
+        return loaded_bytes() > self._rescued_until and self._stats.evicted_keys <= self._evicted_before
 
     def follow_loading(self) -> None:
         """Call as a load goes on. Its first dictionary may not suit the rest of the file."""
@@ -190,6 +193,8 @@ class Compression:
         has_loaded, self._has_loaded, self._is_hinted = self._has_loaded, False, False
         if not self._is_tight and (self._rescue_bytes is not None or not self._is_near_limit):
             self._rescued_until = min(self._rescued_until, loaded_bytes())
+        if has_loaded or not self._is_near_limit or -over_bytes > self._growth_bytes():
+            self._evicted_before = self._stats.evicted_keys
         if has_loaded or not self._is_near_limit:
             self.relax()
         if over_bytes > 0 and (has_loaded or not may_evict):
@@ -205,10 +210,13 @@ class Compression:
         if self._mode is Mode.LOADED:
             self._is_pressed = True
             limit_bytes = self._config[directives.MAXMEMORY]
-            self._rescue_bytes = over_bytes + max(RESCUE_GROWTH * limit_bytes, RESCUE_GROWTH_BYTES_MIN)
+            self._rescue_bytes = over_bytes + self._growth_bytes()
             self._rescued_until = loaded_bytes() + int(NEAR_LIMIT * limit_bytes)  # unless it succeeds
             self._apply()
             self._start()
+
+    def _growth_bytes(self) -> float:
+        return max(RESCUE_GROWTH * self._config[directives.MAXMEMORY], RESCUE_GROWTH_BYTES_MIN)
 
     def relax(self) -> None:
         if self._is_pressed:

@@ -7,7 +7,7 @@ import socket
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from itertools import count
+from itertools import count, pairwise
 
 import pytest
 import redis
@@ -357,6 +357,21 @@ def test_restores_that_stop_short_of_the_limit_get_a_better_dictionary() -> None
             wait_until(lambda: counted_bytes(client.info()) < limit_bytes - 300_000)
             client.restore(key(number), 0, dump_payload(f"{layout}{number}".encode(), compress=False))
         assert_fits(client, 2201)
+
+
+def test_restores_do_not_wait_in_a_cache_that_evicts_anyway() -> None:
+    with Node(config=ON) as node:
+        fill(client := connect(node), range(10_000))
+        client.config_set("maxmemory", counted_bytes(at_rest(client)), "maxmemory-policy", "allkeys-random")
+        fill(client, range(10_000, 10_400), lambda _: random.randbytes(1000))
+        assert client.info()["evicted_keys"]
+        with client.pipeline(transaction=False) as pipeline:
+            pipeline.info("memory")
+            for number in range(100):
+                pipeline.restore(number, 0, dump_payload(random.randbytes(1000), compress=False))
+                pipeline.info("memory")
+            work_ms = [info["compression_cpu_milliseconds"] for info in pipeline.execute()[::2]]
+        assert max(after - before for before, after in pairwise(work_ms)) < 100
 
 
 def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
