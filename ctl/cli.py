@@ -114,7 +114,8 @@ _MODULES = {
     "simulate": "ctl.simulate.commands",
 }
 _LONG_RUNNING = ("autopilot", "backup", "dashboard", "import", "watch")
-_IMPORTED_LATE = ("ctl.execute.change", "ctl.plan.change_file", "ctl.render.terminal")
+_COMPARISON = "ctl.verify.execute.successor"
+_IMPORTED_LATE = (_COMPARISON, "ctl.execute.change", "ctl.plan.change_file", "ctl.render.terminal")
 """Short verbs may do without these. The others import them at once: an upgrade may replace the files."""
 OTHER_NAMES = {
     # names in redis-cli --cluster
@@ -343,10 +344,19 @@ class RootGroup(click.Group):
             ctx.exit(EXIT_INTERRUPTED)
 
 
+def _compare_replica(*args: object) -> object:
+    """The `CompareReplica` of all verbs. They get it from the context, since the core imports no feature."""
+    return import_module(_COMPARISON).compare_replica(*args)
+
+
 @click.group(
     cls=RootGroup,
     epilog=EXIT_STATUSES,
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+    context_settings={
+        "help_option_names": ["-h", "--help"],
+        "max_content_width": 100,
+        "obj": _compare_replica,
+    },
 )
 @click.version_option(package_name="shoal", prog_name="ctl", message="%(prog)s %(version)s")
 def cli() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +35,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.commands.successors import replica_comparison
 from ctl.errors import EXIT_FAILED, CtlError, StoppedByUserError, UsageError
 from ctl.execute.autopilot_status import pause, unpause
 from ctl.execute.change import ChangeTarget
@@ -89,6 +91,7 @@ def command(file: Path | None, grace_period: float | None, yes: bool, as_json: b
     spec = source.spec if source else Spec() if grace_period is None else Spec(grace_period_s=grace_period)
     is_pausing = options["pause"] or options["resume"]
     where, create_in = _locate(spec, options, may_create=not is_pausing)
+    where = replace(where, compare=replica_comparison())
 
     def autopilot(on_entry: Callable[[Entry], None]) -> Autopilot:
         return Autopilot(where, source or spec, on_entry, create_in=create_in)

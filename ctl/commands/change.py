@@ -6,7 +6,7 @@ import json
 import os
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 
@@ -22,6 +22,7 @@ from ctl.commands.common import (
     yes_option,
 )
 from ctl.commands.report_files import html_option, require_writable, write_pages
+from ctl.commands.successors import replica_comparison
 from ctl.errors import CtlError
 from ctl.execute.change import ChangeResult, ChangeTarget, check_may_begin, require_lockable, run_change
 from ctl.execute.deployment import Deployment
@@ -117,6 +118,7 @@ class ChangeOptions:
             secrets=self.secrets,
             connect=self.connect,
             ignore_maxmemory=self.ignore_maxmemory,
+            compare=replica_comparison(),
         )
 
 
@@ -176,9 +178,19 @@ def propose(opts: ChangeOptions, change: Change) -> None:
         if opts.dry_run:
             run(lambda: require_lockable(opts.location))
             require_may_begin(change, opts)
+            if change.restarts:
+                change = _with_compared_replicas(change, opts)
         _show_only(change, opts)
     else:
         ask_and_run(change, opts)
+
+
+def _with_compared_replicas(change: Change, opts: ChangeOptions) -> Change:
+    where = opts.location
+    snapshot = run(where.look)
+    with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
+        run(lambda: where.require_successors(snapshot, change.steps, on_event, dry_run=True))
+    return replace(change, risks=(*change.risks, *notes)) if opts.as_json else change
 
 
 def require_may_begin(change: Change, opts: ChangeOptions) -> None:

@@ -9,6 +9,7 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import (
     Addresses,
+    ClusterTarget,
     Verb,
     confirm,
     json_option,
@@ -18,10 +19,13 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.commands.successors import replica_comparison
 from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import require_own_addresses
+from ctl.execute.successors import SuccessorCheck
+from ctl.plan.capacity import eviction_risk
 from ctl.plan.clocks import takeover_risk
 from ctl.plan.failover import (
     Failover,
@@ -41,7 +45,7 @@ from ctl.plan.voters import FORCE_WARNING, lost_majority, voter_risks, voter_ste
 from ctl.render import json_output
 from ctl.render.console import say, stderr
 from ctl.render.formatting import duration, write_outcome
-from ctl.render.progress import progress
+from ctl.render.progress import progress, progress_with_notes
 from ctl.render.terminal import warn
 from ctl.snapshot import ClusterSnapshot, Member
 
@@ -92,13 +96,14 @@ def command(
         else:
             say(f"nothing to do: {promoted.name} is already a primary")
         return
-    planned = plan_failover(snapshot, node, mode)
+    planned, notes = plan_failover(snapshot, node, mode), list[str]()
     if planned.voters is not None and not as_json:
         risks = voter_risks(snapshot, voter_steps(snapshot, planned.voters))
         for text in (f"{lost_majority(snapshot)}, so the voters are replaced too.", FORCE_WARNING, *risks):
             warn(stderr(), text)
     if mode == "graceful":
         require_complete(snapshot, planned.replica.node_id)
+        notes = _compare(where, snapshot, planned, timeout, as_json=as_json)
     else:
         if (
             not as_json
@@ -110,6 +115,8 @@ def command(
             warn(stderr(), f"{lacking(snapshot, planned.replica.node_id)}. Those writes are lost.")
         if skewed := takeover_risk(snapshot, [planned.replica], planned.primary):
             warn(stderr(), skewed)
+        if evicted := eviction_risk(planned.replica, planned.primary):
+            warn(stderr(), f"{evicted}.")
         question = f"Promote {planned.replica.name} {_in_place_of(planned)}? Writes may be lost."
         confirm(question, yes=yes, as_json=as_json)
         now = snapshot if yes and planned.voters is None else run(lambda: look(where))
@@ -122,7 +129,17 @@ def command(
         report = run(lambda: _carry_out(where.fleet(), planned, snapshot, on_event, timeout))
     if planned.stays_down:
         _require_serving(run(lambda: look(where)), planned.replica, overridden=planned.voters is not None)
-    _show(planned, report, as_json=as_json)
+    _show(planned, report, notes, as_json=as_json)
+
+
+def _compare(
+    where: ClusterTarget, snapshot: ClusterSnapshot, planned: Failover, timeout_s: float, *, as_json: bool
+) -> list[str]:
+    """Returns notes on what was not compared. Raises CtlError if the replica lacks data."""
+    with progress_with_notes(quiet=as_json) as (on_event, notes):
+        check = SuccessorCheck(replica_comparison(), where.credentials, timeout_s, on_event)
+        run(lambda: check.require(snapshot, [planned.replica]))
+    return notes
 
 
 def _require_same_shard(planned: Failover, now: ClusterSnapshot) -> None:
@@ -158,7 +175,7 @@ async def _carry_out(
 
 
 def _document(
-    mode: Mode, promoted: Member, former: Member | None, report: FailoverReport
+    mode: Mode, promoted: Member, former: Member | None, report: FailoverReport, *notes: str
 ) -> dict[str, json_output.Json]:
     return {
         "mode": mode,
@@ -169,12 +186,13 @@ def _document(
         "settled_ms": report.settled_ms,
         "writes_refused_ms": report.writes_refused_ms,
         "write_errors": list(report.write_errors),
+        "notes": [*notes],
     }
 
 
-def _show(planned: Failover, report: FailoverReport, *, as_json: bool) -> None:
+def _show(planned: Failover, report: FailoverReport, notes: list[str], *, as_json: bool) -> None:
     if as_json:
-        say(json_output.text(_document(planned.mode, planned.replica, planned.primary, report)))
+        say(json_output.text(_document(planned.mode, planned.replica, planned.primary, report, *notes)))
         return
     say(f"{planned.replica.name} is primary {_in_place_of(planned)}")
     if report.writes_refused_ms is not None:

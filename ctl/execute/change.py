@@ -37,6 +37,7 @@ from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
 from ctl.execute.slots.slot_move import agreed
 from ctl.execute.slots.targets import require_begun
+from ctl.execute.successors import CompareReplica, SuccessorCheck, successors
 from ctl.execute.upgrade import revive
 from ctl.plan.capacity import require_no_shortages
 from ctl.plan.change import (
@@ -60,7 +61,7 @@ from ctl.plan.findings.finding import a_change
 from ctl.plan.open_moves import plan_leftover
 from ctl.plan.progress import OnChangeEvent
 from ctl.plan.step_titles import step_title
-from ctl.plan.steps import Note, PlanError, StageDone, StageStarted, Waiting
+from ctl.plan.steps import Note, OnEvent, PlanError, StageDone, StageStarted, Waiting
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
 
@@ -74,7 +75,7 @@ class ChangeTarget:
     """The cluster that a change applies to. Without `atomic`, keys move by MIGRATE even if the nodes support
     atomic migration. `secrets` are passwords that a change may need; plans never contain them. `connect`
     is for a target other than a cluster: a primary monitored by sentinels. With `ignore_maxmemory`, nodes are
-    given data even if they have no capacity for it.
+    given data even if they have no capacity for it. Restarts and failovers need `compare`.
     """
 
     seeds: tuple[Address, ...]
@@ -85,6 +86,7 @@ class ChangeTarget:
     secrets: tuple[str, ...] = ()
     connect: Callable[[], Deployment] | None = None
     ignore_maxmemory: bool = False
+    compare: CompareReplica | None = None
 
     def deployment(self) -> Deployment:
         """The connections to the cluster, for use in `async with`."""
@@ -94,6 +96,15 @@ class ChangeTarget:
         """A current snapshot of the whole cluster. Raises UnreachableError."""
         async with self.deployment() as deployment:
             return await deployment.look(self.seeds)
+
+    async def require_successors(
+        self, snapshot: ClusterSnapshot, left: Sequence[Step], on_event: OnEvent, *, dry_run: bool = False
+    ) -> None:
+        """Raises CtlError if these steps may promote a replica that lacks data."""
+        if replicas := successors(snapshot, left):
+            assert self.compare is not None, "the verb provides it"
+            check = SuccessorCheck(self.compare, self.credentials, self.timeout_s, on_event, not dry_run)
+            await check.require(snapshot, replicas)
 
     @property
     def journals(self) -> list[Path]:
@@ -166,6 +177,7 @@ async def run_change(where: ChangeTarget, change: Change, on_event: OnChangeEven
         snapshot = await context.look()
         check_may_begin(change, snapshot, unfinished(where.journals, snapshot))
         await _require_planned_settings(context.fleet, snapshot, change)
+        await where.require_successors(snapshot, change.steps, on_event)
         undoable = [await _with_passwords(context.fleet, snapshot, step) for step in change.steps]
         change = replace(change, steps=tuple(undoable))
         journal = Journal.create(where.journals[0], change)
@@ -227,12 +239,19 @@ async def _go_on(
             if journal is None:
                 await require_begun(context.fleet, await context.look(), found.change.moves)
                 journal = Journal.create(where.journals[0], found.change)
+            if found.change.restarts:
+                await where.require_successors(await context.look(), _left(found, direction), on_event)
             run = ChangeRunner(context, journal, found.change, on_event, found)
             journal.direction(direction)
             return await run.execute(run.forward if direction == "resume" else run.backward)
     finally:
         if journal is not None:
             journal.close()
+
+
+def _left(found: UnfinishedChange, direction: str) -> list[Step]:
+    numbers = {*range(len(found.change.steps))} - found.done if direction == "resume" else found.begun
+    return [found.change.steps[number] for number in numbers]
 
 
 async def require_lockable(where: ChangeTarget) -> None:

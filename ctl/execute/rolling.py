@@ -19,6 +19,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, pause_after
 from ctl.execute.restart import Restarter
 from ctl.plan.failover import best_replica, plan_failover, require_complete
+from ctl.plan.rolling import require_no_skips
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import count, listed
 
@@ -67,6 +68,7 @@ class RollingRestart:
             if self._interrupted.is_set():
                 return
             snapshot = await gather(self._fleet, self._everybody)
+            require_no_skips(snapshot)
             record = partial(self._on_step, member.name)
             seen = Interruption()  # not reported: a drill has writers of its own
             async with out_of_service(self._fleet, snapshot, member.node_id, record, seen, STEP_TIMEOUT_S):

@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from ctl.plan.capacity import require_no_eviction
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.durable import confirmation
 from ctl.plan.only_copy import require_filled
@@ -110,6 +111,8 @@ def require_complete(snapshot: ClusterSnapshot, replica: str) -> None:
     """Raises PlanError if a planned failover to this replica would lose writes."""
     if lacks := lacking(snapshot, replica):
         raise PlanError(lacks, f"It must not take over. {COPY_AGAIN}")
+    if (member := snapshot.member(replica)) and (primary := snapshot.member(member.line.primary_id or "")):
+        require_no_eviction(member, primary)
 
 
 def lacking(snapshot: ClusterSnapshot, node: str) -> str:

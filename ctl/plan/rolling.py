@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ctl.inspection import user_digest
+from ctl.plan.capacity import require_no_eviction
 from ctl.plan.change import Restart, Step, TrialStart
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.engines import check_compatible, lacks_voters
@@ -43,6 +44,13 @@ def require_no_skips(snapshot: ClusterSnapshot) -> None:
     """Raises PlanError if a replica lacks writes. It may take over, and a restart would only hide the gap."""
     for replica in filter(has_skipped, snapshot.replicas):
         require_complete(snapshot, replica.node_id)
+
+
+def require_room(snapshot: ClusterSnapshot, leaving: Iterable[Member]) -> None:
+    """Raises PlanError if a replica that takes over from one of these nodes would evict keys."""
+    for member in leaving:
+        for replica in snapshot.replicas_of(member.node_id):
+            require_no_eviction(replica, member)
 
 
 def require_settled_slots(snapshot: ClusterSnapshot) -> None:
@@ -162,6 +170,7 @@ def plan_upgrade(
     if twice := next((member for member in named if named.count(member) > 1), None):
         raise ArgumentError(f"{twice.name} is named twice")
     members = restart_order(snapshot, named)
+    require_room(snapshot, members)
     alone = without_replica(snapshot, members)
     for member in alone:
         require_persistence(member, settings.get(member.node_id, {}))

@@ -135,6 +135,8 @@ class WatchedChange:
         """Runs the steps. Raises OvertakenError if `objection` gives a reason to stop, CtlError."""
         context.renew_ids = True  # a removed node is a spare, which may be needed at once
         context.delete_first = True  # once forgotten, its files would look like those that an operator keeps
+        impatient = replace(self._where, timeout_s=self._stall_s)
+        await impatient.require_successors(self._snapshot, self._change.steps, self._on_event)
         directory = self._where.journals[0]
         remove_stale(directory)
         journal = Journal.create(directory, self._change)

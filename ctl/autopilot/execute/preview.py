@@ -50,6 +50,8 @@ async def preview(where: ChangeTarget, spec: Spec) -> list[Decision]:
                 if isinstance(decision, Act):
                     yield_to_others(where, snapshot, decision.change)
                     await _require_movable(fleet, nodes, decision.change)
+                    steps = decision.change.steps
+                    await where.require_successors(snapshot, steps, lambda _: None, dry_run=True)
                 elif isinstance(decision, Settled) and sampler.error:
                     raise sampler.error
                 decisions.append(decision)

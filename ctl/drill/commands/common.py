@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import click
 
 from ctl.commands.common import ClusterTarget, confirm, json_option, run, target, target_options, yes_option
+from ctl.commands.successors import replica_comparison
 from ctl.drill.commands.output import FILE, limits_of, pages_of, report_options, show
 from ctl.drill.execute.run import DrillOptions, run_drill
 from ctl.drill.plan.audit import audit
@@ -167,6 +168,7 @@ def _opts(
         commands=(options.get("fault_command"), options.get("heal_command")),
         limits=limits_of(options, DrillLimits(lost=planned.lost_max)),
         node_timeout_ms=node_timeout_ms,
+        compare=replica_comparison(),
         warm_up_s=options["warm_up"],
         recover_timeout_s=options["timeout"],
         client_timeout_ms=options["client_timeout_ms"],

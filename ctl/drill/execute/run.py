@@ -41,8 +41,9 @@ from ctl.execute.local.save_state import save_state
 from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
 from ctl.execute.rolling import RollingRestart, until_well
 from ctl.execute.settings import readable_settings
+from ctl.execute.successors import CompareReplica, SuccessorCheck
 from ctl.plan.rolling import without_replica
-from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
+from ctl.plan.steps import Event, Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -73,6 +74,7 @@ class DrillOptions:
     commands: tuple[str | None, str | None]
     limits: DrillLimits
     node_timeout_ms: int
+    compare: CompareReplica
     warm_up_s: float = 2.0
     recover_timeout_s: float = 60.0
     client_timeout_ms: int = 500
@@ -89,6 +91,7 @@ class DrillRunner:
     ) -> None:
         self._drill, self._opts, self._fleet, self._on_event = drill, opts, fleet, on_event
         self._records = records
+        self._doubts: list[str] = []
         self._interrupted = trio.Event()
         self._fault_at_s = 0.0  # Unix time, as in logs
         members = [member for side in drill.sides for member in side]
@@ -115,8 +118,17 @@ class DrillRunner:
         return sentinels_guide(*self._opts.sentinels)
 
     async def check(self) -> None:
-        """Raises CtlError if the fault cannot be injected."""
+        """Raises CtlError if the fault cannot be injected, or may promote a replica that lacks data."""
         await self._fault.check()
+        opts, snapshot = self._opts, self._drill.snapshot
+        shards = {member.node_id for member in self._drill.victims}
+        check = SuccessorCheck(opts.compare, opts.credentials, opts.recover_timeout_s, self._keep_notes)
+        await check.require(snapshot, [each for each in snapshot.replicas if each.line.primary_id in shards])
+
+    def _keep_notes(self, event: Event) -> None:
+        if isinstance(event, Note):
+            self._doubts.append(event.text)
+        self._on_event(event)
 
     async def run(self) -> None:
         """Runs the drill.
@@ -180,7 +192,7 @@ class DrillRunner:
             for note in await save_state(cluster, nodes, self._fleet):
                 self._records.add(VerdictNote(note))
             await self._require_same_files(cluster)
-        for risk in self._drill.risks if self._drill.kind == "slow-disk" else ():
+        for risk in (*self._doubts, *(self._drill.risks if self._drill.kind == "slow-disk" else ())):
             self._records.add(VerdictNote(risk))
         for view in (member.view for member in self._drill.saved_first if member.view):
             await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
@@ -456,7 +468,9 @@ def _autopilot(drill: Drill, opts: DrillOptions, on_event: OnEvent) -> AbstractA
     """Runs the drill's own autopilot, leaves a running one to its work, or holds it off."""
     if drill.autopilot is not None:
         seeds = tuple(view.address for view in drill.snapshot.views)
-        where = ChangeTarget(seeds, opts.credentials, opts.cluster, opts.recover_timeout_s)
+        where = ChangeTarget(
+            seeds, opts.credentials, opts.cluster, opts.recover_timeout_s, compare=opts.compare
+        )
         return running_autopilot(where, drill.autopilot, on_event)
     if drill.kind == "replace-nodes" or drill.by_sentinels:
         return nullcontext()

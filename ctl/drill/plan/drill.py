@@ -17,7 +17,7 @@ from ctl.node_names import split_names
 from ctl.plan.durable import is_durable
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
-from ctl.plan.rolling import outages, require_health, restart_order, without_replica
+from ctl.plan.rolling import outages, require_health, require_room, restart_order, without_replica
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, Member
 from ctl.text import count, listed
 
@@ -116,6 +116,7 @@ def plan_drill(
     """
     opts = duration_s, node_timeout_ms, sync_delay_ms
     drill = _plan(snapshot, kind, nodes, sides, *opts, by_sentinels=by_sentinels, refuses_empty=refuses_empty)
+    require_room(snapshot, drill.victims)
     return replace(drill, lost_max=0) if is_durable(snapshot) and not by_sentinels else drill
 
 

@@ -7,15 +7,18 @@ from typing import Any
 import click
 
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.commands.successors import replica_comparison
 from ctl.errors import EXIT_FAILED, CtlError
 from ctl.execute.gather import require_own_addresses
+from ctl.execute.successors import SuccessorCheck
+from ctl.plan.capacity import eviction_risk
 from ctl.plan.clocks import takeover_risk
 from ctl.plan.failover import lacking
 from ctl.plan.steps import OnEvent
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import duration
-from ctl.render.progress import progress
+from ctl.render.progress import progress, progress_with_notes
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.failover import Promotion, best_leader, fail_over, hands_over
@@ -35,8 +38,8 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
 
     The sentinels choose the replica: the lowest replica-priority first, then the one with the most data. If
     the primary is up and any sentinel runs Shoal, the primary hands over and no write is lost. Without a
-    hand-over, ctl warns. It asks for a confirmation if no sentinel runs Shoal, if a replica has skipped
-    writes or its clock is ahead, or if the primary is down and a replica has not synced with it.
+    hand-over, ctl warns. It asks for a confirmation if no sentinel runs Shoal, if a replica lacks
+    writes or memory or its clock is ahead, or if the primary is down and a replica has not synced with it.
     """
     where = sentinel_target(options)
     snapshot = run(lambda: look(where.watch))
@@ -57,15 +60,17 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
                 f"{replica.name} has not synced with it, and may have old data or none. "
                 f"If it is promoted, that replaces the data of {primary.name}."
             )
-    incomplete = [text for each in snapshot.candidates if (text := lacking(snapshot.servers, each.node_id))]
+    with progress_with_notes(quiet=as_json) as (on_event, notes):
+        check = SuccessorCheck(replica_comparison(), where.watch.server_credentials, timeout, on_event)
+        incomplete = run(lambda: _losses(snapshot, check))
     for text in incomplete:
-        warn(f"{text}. If it is promoted, those writes are lost.")
+        warn(text)
     if skewed := takeover_risk(snapshot.servers, snapshot.candidates, primary):
         warn(skewed)
     if incomplete or skewed or (is_down and snapshot.unsynced) or not hands_over(leader):
         confirm(f"Replace {primary.name}?", yes=yes, as_json=as_json)
-        if not yes and (now := run(lambda: look(where.watch)).primary).address != primary.address:
-            raise CtlError(f"{now.name} has taken over meanwhile, so nothing was done")
+    if (now := run(lambda: look(where.watch)).primary).address != primary.address:
+        raise CtlError(f"{now.name} has taken over meanwhile, so nothing was done")
     with progress(quiet=as_json) as on_event:
         done = run(lambda: _carry_out(where.watch, snapshot, on_event, timeout))
     if is_unexpected := not (done.is_handed_over or risks):
@@ -73,9 +78,23 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
             f"{primary.name} has not confirmed a hand-over, so the most recent writes may be lost. "
             f"The sentinels' user needs the command FAILOVER; see the log of {leader.address}."
         )
-    _show(snapshot, done, risks, as_json=as_json)
+    _show(snapshot, done, risks + notes, as_json=as_json)
     if is_unexpected and not yes:
         click.get_current_context().exit(EXIT_FAILED)
+
+
+async def _losses(snapshot: SentinelSnapshot, check: SuccessorCheck) -> list[str]:
+    """What the promotion of each candidate would lose. Sentinels can do without one that hangs."""
+    found, servers = [], snapshot.servers
+    for each in snapshot.candidates:
+        try:
+            if text := lacking(servers, each.node_id) or await check.difference(servers, each):
+                found.append(f"{text}. If it is promoted, those writes are lost.")
+        except CtlError as error:
+            found.append(f"{each.name} cannot be compared with its primary: {error.text}.")
+        if text := eviction_risk(each, snapshot.primary):
+            found.append(f"{text}.")
+    return found
 
 
 async def _carry_out(

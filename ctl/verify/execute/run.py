@@ -132,7 +132,7 @@ async def _compare_server(
             noting_losses(ours, comparison.copy.nodes) as of_cluster,
         ):
             await comparison.run(on_progress)
-            await _settle(comparison, job.pause_s)
+            await settle(comparison, job.pause_s)
         infos = (await comparison.source.infos()).values()
         if any(map(is_stale, infos)):
             comparison.report.notes.append(STALE)
@@ -164,10 +164,10 @@ async def verify_replicas(
                 await read_clocks(fleet, (), fleet, (primary.address, replica.address))
                 source = await open_server(fleet, primary.address, job.timeout_s)
                 copy = await open_server(fleet, replica.address, job.timeout_s)
-                comparison = job.comparison(source, copy, partial(_replica_caught_up, source, copy))
+                comparison = job.comparison(source, copy, partial(replica_caught_up, source, copy))
                 comparison.node, comparison.report = replica.name, report
                 await comparison.run(on_progress, f"verifying {replica.name}")
-                await _settle(comparison, job.pause_s)
+                await settle(comparison, job.pause_s)
         _require_stable(changed(snapshot, await gather(fleet, job.seeds)))
     if alone := [m.name for m in snapshot.primaries if m.line.slots and not snapshot.replicas_of(m.node_id)]:
         report.notes.append(f"{listed(alone, 'has')} no replica to compare.")
@@ -179,7 +179,7 @@ def _require_stable(change: str | None) -> None:
         raise CtlError(f"replicas cannot be compared while the cluster changes: {change}", "Try again later.")
 
 
-async def _settle(comparison: Comparison, pause_s: float | None) -> None:
+async def settle(comparison: Comparison, pause_s: float | None) -> None:
     if pause_s is None or comparison.is_settled:
         return
     source = comparison.source
@@ -195,7 +195,7 @@ async def _settle(comparison: Comparison, pause_s: float | None) -> None:
                 await source.on_each(lambda node: source.ask(node, [("CLIENT", "UNPAUSE")]))
 
 
-async def _replica_caught_up(primary: ServerReader, replica: ServerReader) -> None:
+async def replica_caught_up(primary: ServerReader, replica: ServerReader) -> None:
     [goal] = (await primary.infos("replication")).values()
     await _wait(replica, lambda _, info: _offset(info) >= _offset(goal), f"the replica {replica.nodes[0]}")
 

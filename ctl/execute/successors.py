@@ -1,0 +1,76 @@
+"""Checks that the replicas which may take over have their primaries' data.
+
+A Redis or Valkey replica skips a command that it cannot apply. A restart or CONFIG RESETSTAT clears the only
+counter of that, and a Shoal node that starts from its files inherits the gap. So only a comparison can tell.
+It runs once, before anything changes; from then on the counter is enough.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ctl.execute.fleet import Credentials
+from ctl.plan.change import Failover, Restart, Step
+from ctl.plan.failover import COPY_AGAIN, require_complete
+from ctl.plan.findings.streams import has_skipped
+from ctl.plan.steps import Note, OnEvent, PlanError
+from ctl.snapshot import ClusterSnapshot, Member
+
+NO_COMPARISON = "SHOAL_TRUST_REPLICAS"
+
+
+class ReplicaVerdict(NamedTuple):
+    """How a replica differs from its primary, and why not all was compared. Each may be empty."""
+
+    difference: str
+    doubt: str
+
+
+CompareReplica = Callable[["SuccessorCheck", Member, Member], Awaitable[ReplicaVerdict]]
+"""Takes the primary, then its replica. It belongs to `ctl.verify`, so `ctl.cli` hands it to the verbs."""
+
+
+@dataclass(frozen=True, slots=True)
+class SuccessorCheck:
+    """If it `may_pause`, writes wait briefly while the keys that keep changing are compared.
+
+    The methods raise CtlError if a node stops answering, or a replica lags by `timeout_s`.
+    """
+
+    compare: CompareReplica
+    credentials: Credentials
+    timeout_s: float
+    on_event: OnEvent
+    may_pause: bool = True
+
+    async def require(self, snapshot: ClusterSnapshot, replicas: Iterable[Member]) -> None:
+        """Raises PlanError if one of them differs from its primary."""
+        for replica in replicas:
+            if has_skipped(replica):
+                require_complete(snapshot, replica.node_id)
+            if difference := await self.difference(snapshot, replica):
+                raise PlanError(difference, f"It must not take over. {COPY_AGAIN}")
+
+    async def difference(self, snapshot: ClusterSnapshot, replica: Member) -> str:
+        """Empty if none is found. A replica without a link is left to the callers' checks of health."""
+        primary = snapshot.member(replica.line.primary_id or "")
+        if not (primary and primary.reachable and primary.line.slots and replica.link_state == "up"):
+            return ""
+        if all(each.server.startswith("shoal") for each in (primary, replica)):
+            return ""
+        if os.environ.get(NO_COMPARISON) == "1":
+            return ""
+        difference, doubt = await self.compare(self, primary, replica)
+        if doubt:
+            self.on_event(Note(f"{replica.name} was not fully compared with its primary: {doubt}."))
+        return difference and f"{replica.name} differs from its primary: {difference}"
+
+
+def successors(snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[Member]:
+    """The replicas that the steps may promote, or restart as another server."""
+    nodes = {step.node for step in steps if isinstance(step, Failover | Restart)}
+    restarted = {step.node for step in steps if isinstance(step, Restart)}
+    return [each for each in snapshot.replicas if each.node_id in nodes or each.line.primary_id in restarted]

@@ -1,0 +1,64 @@
+"""Compares one replica with its primary before it takes over: see `ctl.execute.successors`."""
+
+from __future__ import annotations
+
+from ctl.backup.plan.backup import TransferProgress
+from ctl.errors import CtlError
+from ctl.execute.fleet import Fleet
+from ctl.execute.successors import ReplicaVerdict, SuccessorCheck
+from ctl.plan.steps import Waiting
+from ctl.snapshot import Member
+from ctl.text import count
+from ctl.verify.execute.comparison import Comparison
+from ctl.verify.execute.run import replica_caught_up, settle
+from ctl.verify.execute.side import open_server
+from gossip.slots import SlotSet
+from node.engine.core.crc16 import key_slot
+from node.resp.client import LinkError
+
+PAUSE_S = 1.0
+QUIET_S = 1.0
+
+
+class _LagError(CtlError):
+    """The replica has not caught up."""
+
+
+async def compare_replica(check: SuccessorCheck, primary: Member, replica: Member) -> ReplicaVerdict:
+    """A refused command is only a doubt, since a failover needs no permission to read keys.
+
+    Search indexes do not count: Shoal sends none to other servers. Raises CtlError.
+    """
+    assert primary.view is not None, "it answered"
+    assert replica.view is not None, "its link is up"
+    readable = {*(primary.line.slots - SlotSet(primary.line.migrating))}
+    doubt = "a slot is half moved" if primary.line.migrating or primary.line.importing else ""
+
+    def show(done: TransferProgress) -> None:
+        if done.elapsed_s > QUIET_S:
+            check.on_event(Waiting(f"{done.title}: {done.keys:,} of {done.keys_total:,} keys", may_last=True))
+
+    async def caught_up() -> None:
+        try:
+            await replica_caught_up(source, copy)
+        except CtlError as error:
+            raise _LagError(error.text, error.hint, status=error.status) from error
+
+    async with Fleet(check.credentials) as fleet:
+        source = await open_server(fleet, primary.view.address, check.timeout_s)
+        copy = await open_server(fleet, replica.view.address, check.timeout_s)
+        comparison = Comparison(
+            source, copy, caught_up, ignores=lambda _, key: key_slot(key) not in readable, is_whole=False
+        )
+        report = comparison.report
+        try:
+            await comparison.run(show, f"comparing {replica.name} with its primary")
+            await settle(comparison, PAUSE_S if check.may_pause else None)
+        except CtlError as error:
+            if isinstance(error, _LagError) or isinstance(error.__cause__, LinkError):
+                raise
+            doubt = error.text.rstrip(".")
+    if report.undecided:
+        doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"
+    found = [each for each in report.differences if each.subject in ("key", "library")]
+    return ReplicaVerdict(f"{found[0]}{', and more' if found[1:] else ''}" if found else "", doubt)

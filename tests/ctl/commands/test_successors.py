@@ -1,0 +1,120 @@
+"""No planned promotion loses keys that the old primary has."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import pytest
+from redis import Redis
+
+from programs import program
+from small_clusters import Create, send
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
+
+
+def wait_for_sync(primary: int, replica: int) -> None:
+    wait_until(lambda: send(replica, "INFO")["master_link_status"] == "up", "the link is up")
+    offset = send(primary, "INFO")["master_repl_offset"]
+    wait_until(lambda: send(replica, "INFO")["master_repl_offset"] >= offset, "the replica has caught up")
+
+
+def skip_unnoticed(ctl: Any, port: int, line: str) -> None:
+    """The replica skips this command, and then restarts from its snapshot, able to run it."""
+    conf, rule = ctl.directory / str(port + 1) / "node.conf", f'rename-command {line.split()[0]} ""\n'
+    ctl("stop", str(port + 1))
+    conf.write_text(conf.read_text() + rule)
+    ctl("start")
+    wait_for_sync(port, port + 1)
+    send(port, line)
+    wait_for_sync(port, port + 1)
+    send(port + 1, "SAVE")
+    ctl("stop", str(port + 1))
+    conf.write_text(conf.read_text().replace(rule, ""))
+    ctl("start")
+    wait_for_sync(port, port + 1)
+    assert send(port + 1, "INFO")["unexpected_error_replies"] == 0
+
+
+def test_a_restart_does_not_hide_a_skipped_write(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    skip_unnoticed(ctl, port, "APPEND a !")
+    ctl("upgrade", "--out", plan := str(tmp_path / "plan"))
+    for line in (
+        f"failover {port}",
+        "upgrade --dry-run",
+        f"upgrade {port + 1} --server shoal",
+        f"apply {plan}",
+    ):
+        assert "differs from its primary: key 'a'" in ctl(*line.split(), "--yes", status=1)
+    for kind in ("kill", "restart-rolling"):
+        assert "differs from its primary" in type(ctl)(ctl.directory, "drill")(kind, *BRIEFLY, status=1)
+    assert "nothing is unfinished" in ctl("resume")
+    ctl("upgrade", "--dry-run", SHOAL_TRUST_REPLICAS="1")
+    ctl("stop", str(port + 1))
+    (ctl.directory / str(port + 1) / "dump.rdb").unlink()
+    ctl("start")
+    wait_for_sync(port, port + 1)
+    assert ctl.json("failover", str(port + 1))["notes"] == []
+    assert send(port + 1, "GET a") == "kept!"
+
+
+def test_a_key_that_keeps_changing_is_compared_too(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.verify.execute.successor.PAUSE_S", 600)
+    port, done = create(2, 1, "--server", program("redis-server")), Event()
+    skip_unnoticed(ctl, port, "HSET hot skipped 1")
+
+    def write() -> None:
+        with Redis(port=port, socket_timeout=None) as client:
+            while not done.is_set():
+                client.hincrby("hot", "counter")
+
+    with ThreadPoolExecutor() as pool:
+        pool.submit(write)
+        try:
+            assert "differs from its primary: key 'hot'" in ctl("failover", str(port), status=1)
+        finally:
+            done.set()
+
+
+def test_what_cannot_be_compared_is_named(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    wait_for_sync(port, port + 1)
+    send(port, "ACL SETUSER default -dump")
+    [note] = ctl.json("failover", str(port))["notes"]
+    assert "was not fully compared" in note
+    assert "DUMP" in note
+
+
+def test_sentinels_are_asked_for_no_incomplete_replica(watched: Any, free_run: Callable[[int], int]) -> None:
+    port = free_run(5)
+    ports = ("--base-port", str(port), "--sentinel-port", str(port + 2))
+    watched("create", "--replicas", "1", "--down-after=120000", *ports, "--server", program("redis-server"))
+    wait_for_sync(port, port + 1)
+    send(port, "SET a kept")
+    wait_for_sync(port, port + 1)
+    send(port + 1, "CONFIG SET replica-read-only no", "DEL a")
+    assert "differs from its primary: key 'a': missing" in watched("failover", status=2)
+
+
+def test_a_replica_that_would_evict_is_not_promoted(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    send(port, "SETRANGE large 20000000 x")
+    wait_for_sync(port, port + 1)
+    send(port + 1, "CONFIG SET maxmemory 16mb maxmemory-policy allkeys-lru")
+    for line in (f"failover {port}", "upgrade --dry-run"):
+        assert "would evict keys" in ctl(*line.split(), status=1)
+    assert "would evict keys" in type(ctl)(ctl.directory, "drill")("kill", *BRIEFLY, status=1)
+    assert "would evict keys" in ctl("failover", str(port), "--force", status=2)
+    ctl("set-config", "maxmemory", "0", "--yes")
+    ctl("failover", str(port))
+    assert send(port + 1, "EXISTS large") == 1
