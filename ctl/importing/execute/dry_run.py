@@ -49,8 +49,6 @@ async def predict(
                 await loader.run(partial(reading.feed, pieces_of(contents.snapshot, meter)))
             outcome.torn = contents.torn
             outcome.skipped |= contents.skipped
-    for note in outcome.notes:
-        target.prediction.warn(note)
     return target.prediction
 
 

@@ -58,3 +58,15 @@ def test_the_autopilot_foresees_that_a_move_is_refused(ctl: Any, create: Create,
     code = "#!lua name=alone\nredis.register_function('f', function() return 1 end)"
     ctl("call", "--node", str(port + 1), "FUNCTION", "LOAD", code)
     assert "the function library alone" in ctl(*dry_run, status=1)
+
+
+def test_the_dry_run_of_a_restore_has_the_notes_of_the_run(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port, backup = create(1, 0), str(tmp_path / "backup")
+    send(port, "FT.CREATE books SCHEMA title TEXT", "TS.CREATE {t}raw", "TS.CREATE {t}sum")
+    send(port, "TS.CREATERULE {t}raw {t}sum AGGREGATION sum 10")
+    ctl("backup", backup)
+    send(port, "DEL {t}sum")
+    foreseen = ctl.json("restore", backup, "--skip-existing", "--dry-run")["risks"]
+    notes = ctl.json("restore", backup, "--skip-existing", "--yes")["notes"]
+    assert len(notes) == 2
+    assert {*notes} <= {*foreseen}

@@ -124,6 +124,8 @@ async def dry_run_target(into: RestoreTarget, verb: str) -> AsyncIterator[DryRun
             snapshot=snapshot,
             verb=verb,
         )
+    for note in prediction.outcome.notes:
+        prediction.warn(note)
     for text, is_certain in footprint.shortages():
         if is_certain:
             prediction.shortages.append(text)

@@ -140,7 +140,6 @@ async def restore(
 
         async def work() -> None:
             await load_source(source, snapshot, loader, functions, databases, meter)
-            outcome.notes += loader.series.notes()
             await verify_counts(into, snapshot, loader, meter)
 
         await stoppable(work, outcome, how_to_continue(source, into.existing))
@@ -169,6 +168,7 @@ async def load_source(
         loader.clock_offset_ms = cluster_ms - steady_ms()
     reads = (partial(_read, file, RdbFeeder(loader, functions, databases), meter) for file in source.files)
     await loader.run(partial(concurrently, reads))
+    loader.outcome.notes += loader.series.notes()
 
 
 async def databases_of(fleet: Fleet, snapshot: ClusterSnapshot, selection: KeySelection) -> DatabaseMap:
