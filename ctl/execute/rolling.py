@@ -16,6 +16,7 @@ from ctl.errors import CtlError
 from ctl.execute.durable import replica_away
 from ctl.execute.failover import UNDONE, FailoverReport, Interruption, run_failover
 from ctl.execute.fleet import Fleet
+from ctl.execute.former_state import StateKeeper
 from ctl.execute.gather import gather, pause_after
 from ctl.execute.restart import Restarter
 from ctl.plan.failover import best_replica, plan_failover, require_complete
@@ -30,7 +31,7 @@ class RollingRestart:
     """Restarts `members` in order. `everybody` has the addresses of all nodes of the cluster.
 
     `on_step` is called with the node's name as each step starts. A drill uses this class as a `Fault` whose
-    injection is the whole restart.
+    injection is the whole restart. `keeper` is for nodes that ctl cannot save first.
     """
 
     def __init__(
@@ -39,6 +40,7 @@ class RollingRestart:
         *,
         everybody: Sequence[Address],
         restarter: Restarter,
+        keeper: StateKeeper | None,
         fleet: Fleet,
         on_step: Callable[[str, str], None],
         interrupted: trio.Event,
@@ -46,6 +48,7 @@ class RollingRestart:
         self._members = members
         self._everybody = list(everybody)
         self._restarter = restarter
+        self._keeper = keeper
         self._fleet = fleet
         self._on_step = on_step
         self._interrupted = interrupted
@@ -81,10 +84,14 @@ class RollingRestart:
             await self._start(self._down)
 
     async def _restart(self, member: Member) -> None:
+        if self._keeper:
+            await self._keeper.record(member)
         self._on_step(member.name, f"stop {member.name}")
         self._down = member
         await self._restarter.stop(member)
         await self._start(member)
+        if self._keeper:
+            await self._keeper.restore(STEP_TIMEOUT_S)
         self._on_step(member.name, f"{member.name} answers again")
         await until_well(self._fleet, self._everybody, len(self._everybody), STEP_TIMEOUT_S)
 

@@ -21,6 +21,7 @@ import trio
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext
 from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.former_state import add_unsaved_users, changed_settings, require_same_file, restore_users
 from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
@@ -40,12 +41,12 @@ from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand
 from ctl.execute.rolling import out_of_service, unwell
-from ctl.execute.settings import current_settings
-from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
-from ctl.inspection import PAUSE_USER
+from ctl.execute.settings import current_settings, readable_settings
+from ctl.execute.users import reported_users, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
 from ctl.plan.failover import lacking
+from ctl.plan.findings.drift import GRAVE
 from ctl.plan.findings.stopped import NOT_RUNNING
 from ctl.plan.rolling import (
     PERSISTENCE,
@@ -251,46 +252,15 @@ class _NodeUpgrade:
         member = snapshot.member(self._step.node)
         if member is None or member.view is None:
             return
-        node = member.view.address
-        there = await users_of(self._context.fleet, node) or {}
-        if missing := {name: rules for name, rules in users.items() if name not in there}:
-            await self._add_unsaved(node, member.server, missing)
-        if users and not self._step.server:
-            await self._undo_loaded(node, member.server, users, there)
-        elif changed := [name for name in there if name in users and is_changed(users[name], there[name])]:
+        fleet, node = self._context.fleet, member.view.address
+        there = await users_of(fleet, node) or {}
+        give_back = add_unsaved_users if self._step.server else restore_users
+        for note in await give_back(fleet, node, member.server, users):
+            self._context.note(note)
+        changed = [name for name in there if name in users and is_changed(users[name], there[name])]
+        if changed and self._step.server:
             self._context.note(
                 f"{self._name} loaded different rules for {', '.join(changed)} from its files."
-            )
-
-    async def _undo_loaded(self, node: Address, server: str, users: Users, loaded: Users) -> None:
-        """Takes back what outdated files have granted. They may hold edits instead, so nothing is saved."""
-        fleet, revived = self._context.fleet, sorted(loaded.keys() - users.keys() - {PAUSE_USER})
-        kept = {name: users[name] for name in loaded if name in users and name != PAUSE_USER}
-        changed = await give_users(fleet, node, server, kept)
-        await delete_users(fleet, node, revived)
-        for names, loads, undoes in (
-            (revived, "users that it did not have before:", "deleted"),
-            (changed, "different rules for", "replaced"),
-        ):
-            if names:
-                self._context.note(
-                    f"{self._name} loaded {loads} {', '.join(names)}. ctl {undoes} them, but left its files "
-                    "alone: save its users, or the next restart loads them again."
-                )
-
-    async def _add_unsaved(self, node: Address, server: str, missing: Users) -> None:
-        await give_users(self._context.fleet, node, server, missing)
-        names, them = ", ".join(missing), "it" if len(missing) == 1 else "them"
-        try:
-            await save(self._context.fleet, node)
-        except CtlError as error:
-            self._context.note(
-                f"ctl restored {names} on {self._name}, but only until it restarts: {error.text}."
-            )
-        else:
-            self._context.note(
-                f"{self._name} restarted without {names}, which had never been saved; "
-                f"ctl restored and saved {them}."
             )
 
     # Restart by ctl
@@ -404,19 +374,23 @@ class _NodeUpgrade:
     async def _by_command(self, member: Member, only_copy: str) -> ClusterSnapshot:
         step = self._step
         restarter = RestartCommand(step.command, self._context.fleet, self._context.timeout_s)
+        before = await self._settings(member)
         self._context.say(f"restart {self._name}")
         await restarter.stop(member)
         await restarter.start(member)
         after = await self._until_believed(BusContact(step.node))
-        if only_copy and (loaded := loaded_file([*(await self._persistence(after)).items()])) != only_copy:
-            raise CtlError(
-                f"{self._name} restarted with the {loaded} instead of its {only_copy}, and may lack data",
-                f"Stop its clients and copy the {only_copy} now: a save or CONFIG SET may overwrite it. "
-                "If data is missing, start the node from that copy, with its former settings. "
-                "Then make the files of all nodes match their running settings, and resume.",
-            )
+        now = await self._settings(after.member(step.node))
+        if changed := [*filter(GRAVE.fullmatch, changed_settings(before, now))]:
+            self._context.note(f"{self._name} restarted with other values of {', '.join(changed)}.")
+        if only_copy:
+            loaded = loaded_file([*(await self._persistence(after)).items()])
+            require_same_file(self._name, only_copy, loaded, "resume")
         self._check_version(after, "after the command")
         return after
+
+    async def _settings(self, member: Member | None) -> dict[str, str]:
+        view = member.view if member else None
+        return await readable_settings(self._context.fleet, view.address, "*") if view else {}
 
     async def _persistence(self, snapshot: ClusterSnapshot) -> dict[str, str]:
         settings = await current_settings(self._context.fleet, snapshot, (*PERSISTENCE, *DATA_NAMES))

@@ -36,8 +36,8 @@ from ctl.sentinel.plan.convergence import unmet_condition
 from ctl.sentinel.snapshot import SentinelSnapshot
 
 UNSAVED = (
-    "A restarted node loses the users and settings that are not in its files, and deleted users may return. "
-    "Save them first, with CONFIG REWRITE, and ACL SAVE for an ACL file."
+    "ctl gives a restarted node its users and settings back. Until then, or if ctl is killed, deleted users "
+    "may return. To be safe, save them first: CONFIG REWRITE, and ACL SAVE for an ACL file."
 )
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 

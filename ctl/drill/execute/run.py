@@ -35,6 +35,7 @@ from ctl.errors import CtlError, StoppedByUserError
 from ctl.execute.autopilot_status import holding_autopilot
 from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
+from ctl.execute.former_state import StateKeeper
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded, save_data
 from ctl.execute.local.save_state import save_state
@@ -106,6 +107,9 @@ class DrillRunner:
         ]
         self._workload = Workload(self._groups, self._shards, records, rate=opts.rate, keys=opts.keys)
         self._replacement = self._make_replacement() if drill.kind == "replace-nodes" else None
+        is_local = opts.cluster and all(each.address in opts.cluster.addresses for each in drill.victims)
+        is_unsaved = opts.commands[0] and not (is_local or self._replacement)
+        self._keeper = StateKeeper(fleet, self._addresses, self._note) if is_unsaved else None
         self._fault = self._replacement or self._make_fault()
         # A destroyed node takes its log with it.
         self._logs = LogCollector(opts.cluster) if opts.cluster and not self._replacement else None
@@ -201,6 +205,9 @@ class DrillRunner:
             await self._require_health()
         if self._interrupted.is_set():
             raise KeyboardInterrupt
+        if self._keeper and not self._drill.outline.is_rolling:
+            for victim in self._drill.victims:
+                await self._keeper.record(victim)
         self._fault_at_s = time.time()
         self._reach("fault")
         try:
@@ -208,9 +215,11 @@ class DrillRunner:
         finally:
             with trio.CancelScope(shield=True), trio.move_on_after(HEAL_TIMEOUT_S):
                 await self._heal()
+            is_restored = await self._restore()
         try:
-            await self._stage("all is well again", self._recover(opts.recover_timeout_s))
-            self._reach("recovered")
+            if is_restored:
+                await self._stage("all is well again", self._recover(opts.recover_timeout_s))
+                self._reach("recovered")
         except CtlError as error:
             self._records.add(VerdictNote(error.text))
             if self._replacement and self._replacement.unreplaced:
@@ -281,6 +290,21 @@ class DrillRunner:
         except CtlError as error:
             self._records.add(VerdictNote(f"healing failed: {error.text}"))
         self._reach("healed")
+
+    async def _restore(self) -> bool:
+        """Whether the nodes that a command has restarted have their users and settings again."""
+        try:
+            if self._keeper:
+                await self._keeper.restore(self._opts.recover_timeout_s)
+        except CtlError as error:
+            self._note(f"{error.text}. {error.hint}".strip())
+            return False
+        return True
+
+    def _note(self, text: str) -> None:
+        """Also shows it at once, since a drill that fails has no report."""
+        self._records.add(VerdictNote(text))
+        self._on_event(Note(text))
 
     async def _recover(self, timeout_s: float) -> None:
         """Waits until the cluster is healthy and every writer has had a success. Raises CtlError."""
@@ -388,6 +412,7 @@ class DrillRunner:
             self._drill.victims,
             everybody=self._addresses,
             restarter=restarter,
+            keeper=self._keeper,
             fleet=self._fleet,
             on_step=self._record_step,
             interrupted=self._interrupted,

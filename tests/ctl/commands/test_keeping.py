@@ -609,3 +609,28 @@ def test_a_drill_by_commands_warns_of_unsaved_users(ctl: Any, create: Create) ->
     for kind in ("kill", "restart-rolling"):
         said = type(ctl)(ctl.directory, "drill")(kind, *commands, status=2)
         assert "deleted users may return" in " ".join(said.split())
+
+
+@pytest.mark.parametrize("kind", ["kill --duration 0.1", "restart-rolling"])
+def test_a_drill_by_commands_keeps_users_and_settings(
+    ctl: Any, create: Create, redis_server_path: str, kind: str
+) -> None:
+    port, cli = create(2, 1, "--server", redis_server_path), program("redis-cli")
+    replica, drill = port + 1, type(ctl)(ctl.directory, "drill")
+    send(replica, "ACL SETUSER deleted", "CONFIG REWRITE", "ACL DELUSER deleted", "ACL SETUSER unsaved")
+    send(replica, "CONFIG SET timeout 777")
+    line = (
+        *f"{kind} {replica} --addr 127.0.0.1:{port} --warm-up 0 --client-timeout-ms 30000 -y".split(),
+        f"--fault-command={cli} -p $NODE_PORT SHUTDOWN NOSAVE",
+        f"--heal-command={redis_server_path} {ctl.directory}/$NODE_PORT/node.conf --daemonize yes",
+    )
+    try:
+        wait_until(lambda: send(replica, "INFO")["master_link_status"] == "up", "the replica is in sync")
+        drill(*line)
+        assert send(replica, "ACL USERS") == ["default", "unsaved"]
+        assert send(replica, "CONFIG GET timeout") == ["timeout", "777"]
+        send(replica, "CONFIG SET appendonly yes")
+        wait_until(lambda: not send(replica, "INFO")["aof_rewrite_in_progress"], "the AOF is written")
+        assert "instead of its AOF" in " ".join(drill(*line, status=1).split())
+    finally:
+        subprocess.run([cli, "-p", str(replica), "SHUTDOWN", "NOSAVE"], check=False)

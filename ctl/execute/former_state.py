@@ -1,0 +1,140 @@
+"""Gives a node that the operator's command has restarted the users and settings that it had in memory.
+
+ctl cannot see that node's files. What it has loaded from them may be outdated or an edit, so it is undone
+only in memory. The functions return notes, and raise CtlError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+
+import trio
+
+from ctl.errors import CtlError, UnreachableError
+from ctl.execute.call import call_each
+from ctl.execute.fleet import Fleet
+from ctl.execute.local.cluster import READY_EVERY_S
+from ctl.execute.local.node_files import loaded_file
+from ctl.execute.restart import run_id_of
+from ctl.execute.settings import readable_settings
+from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
+from ctl.inspection import PAUSE_USER
+from ctl.plan.findings.drift import OWN, is_alias
+from ctl.plan.rolling import FormerUsers
+from ctl.plan.users import Users, shared
+from ctl.snapshot import Address, Member
+from node.resp.client import ReplyError
+
+_NO_SETTINGS = ("requirepass", "cluster-last-backup", "cluster-archived-until")
+"""The default user's rules override the first, and ctl keeps times in the others."""
+
+
+async def add_unsaved_users(fleet: Fleet, node: Address, server: str, users: Users) -> list[str]:
+    """Restores and saves the `users` that were in none of the node's files."""
+    loaded = await users_of(fleet, node) or {}
+    if not (missing := {name: rules for name, rules in users.items() if name not in loaded}):
+        return []
+    await give_users(fleet, node, server, missing)
+    names, them = ", ".join(missing), "it" if len(missing) == 1 else "them"
+    try:
+        await save(fleet, node)
+    except CtlError as error:
+        return [f"ctl restored {names} on {node}, but only until it restarts: {error.text}."]
+    return [f"{node} restarted without {names}, which had never been saved; ctl restored and saved {them}."]
+
+
+async def restore_users(fleet: Fleet, node: Address, server: str, users: Users) -> list[str]:
+    """Leaves the node with exactly these users. They are empty if it did not list them."""
+    if not users:
+        return [f"{node} may have restarted with other users: ctl could not read them with ACL LIST."]
+    loaded = await users_of(fleet, node) or {}
+    notes = await add_unsaved_users(fleet, node, server, users)
+    revived = sorted(loaded.keys() - users.keys() - {PAUSE_USER})
+    kept = {name: users[name] for name in loaded if name in users and name != PAUSE_USER}
+    changed = await give_users(fleet, node, server, kept)
+    await delete_users(fleet, node, revived)
+    for names, loads, undoes in (
+        (revived, "users that it did not have before:", "deleted"),
+        (changed, "different rules for", "replaced"),
+    ):
+        if names:
+            notes.append(
+                f"{node} loaded {loads} {', '.join(names)}. ctl {undoes} them, but left its files "
+                "alone: save its users, or the next restart loads them again."
+            )
+    return notes
+
+
+def changed_settings(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
+    """The directives with another value, apart from those that depend on the node's place or role."""
+    names = (name for name, value in before.items() if now.get(name, value) != value)
+    return sorted(n for n in names if not (n in _NO_SETTINGS or OWN.fullmatch(n) or is_alias(n, before)))
+
+
+def require_same_file(node: str, written: str, loaded: str, then: str) -> None:
+    """Raises CtlError unless the node has loaded the file that it wrote before its restart."""
+    if loaded != written:
+        raise CtlError(
+            f"{node} restarted with the {loaded} instead of its {written}, and may lack data",
+            f"Stop its clients and copy the {written} now: a save or CONFIG SET may overwrite it. "
+            "If data is missing, start the node from that copy, with its former settings. "
+            f"Then make the files of all nodes match their running settings, and {then}.",
+        )
+
+
+async def _restore_settings(fleet: Fleet, node: Address, before: Mapping[str, str]) -> list[str]:
+    now = await readable_settings(fleet, node, "*")
+    if not (before and now):
+        return [f"{node} may have restarted with other settings: ctl could not read them with CONFIG GET."]
+    require_same_file(str(node), loaded_file([*before.items()]), loaded_file([*now.items()]), "try again")
+    notes = []
+    for name in changed_settings(before, now):
+        [answer] = await call_each(fleet, [node], ("CONFIG", "SET", name, before[name]))
+        change = f"{node} restarted with another {name}"
+        if not isinstance(answer.reply, ReplyError):
+            notes.append(f"{change}. ctl set it back, but left its files alone.")
+        elif "immutable" in answer.reply.text:  # so it is the operator's edit
+            notes.append(f"{change}.")
+        else:
+            raise CtlError(f"{change}, and refuses the former value: {answer.reply.text}")
+    return notes
+
+
+class StateKeeper:
+    """Restores users and settings after restarts that should change neither. The methods raise CtlError."""
+
+    def __init__(self, fleet: Fleet, everybody: Sequence[Address], on_note: Callable[[str], None]) -> None:
+        self._fleet, self._everybody, self._on_note = fleet, everybody, on_note
+        self._former: dict[Member, tuple[FormerUsers, dict[str, str]]] = {}
+
+    async def record(self, member: Member) -> None:
+        assert member.address is not None, "it answered"
+        own = await users_of(self._fleet, member.address) or {}
+        users = FormerUsers(await run_id_of(self._fleet, member), own, shared(await self._others(member))[0])
+        self._former[member] = users, await readable_settings(self._fleet, member.address, "*")
+
+    async def restore(self, timeout_s: float) -> None:
+        """Waits for each recorded node, and restores it if it has restarted."""
+        while self._former:
+            member, (users, settings) = self._former.popitem()
+            assert member.address is not None, "it answered"
+            if await self._run_id(member, timeout_s) == users.run_id:
+                continue
+            wanted = users.own
+            with suppress(UnreachableError):  # only a change on all other nodes counts
+                wanted = wanted and users.updated(await self._others(member))
+            for note in await restore_users(self._fleet, member.address, member.server, wanted):
+                self._on_note(note)
+            for note in await _restore_settings(self._fleet, member.address, settings):
+                self._on_note(note)
+
+    async def _run_id(self, member: Member, timeout_s: float) -> str:
+        with trio.move_on_after(timeout_s):
+            while not (run_id := await run_id_of(self._fleet, member)):
+                await trio.sleep(READY_EVERY_S)
+            return run_id
+        raise CtlError(f"after {timeout_s:g} s {member.name} does not answer; check its users and settings")
+
+    async def _others(self, member: Member) -> list[dict[str, str]]:
+        return await reported_users(self._fleet, (each for each in self._everybody if each != member.address))
