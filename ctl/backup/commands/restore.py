@@ -85,7 +85,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     with show.transfer_progress(quiet=as_json) as on_progress:
         outcome = run(lambda: restore(into, source, on_progress, selection), ends=ENDS)
     if as_json:  # the plan was not shown
-        outcome.notes += source.notes
+        outcome.notes += plan.risks
     if options["before_flush"] and outcome.existing:
         outcome.notes.append(
             f"{count(outcome.existing, 'key', 'was')} written again after the flush, and kept. A counter or "

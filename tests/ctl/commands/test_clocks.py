@@ -85,6 +85,7 @@ def test_a_restore_warns_if_the_whole_cluster_is_ahead(
     assert "ahead of" not in ctl("restore", backup, "--replace", "--dry-run")
     clocks.set(port, HOUR_S)
     assert f"{AHEAD} ctl's" in ctl("restore", backup, "--replace", "--dry-run")
+    assert f"{AHEAD} ctl's" in " ".join(ctl.json("restore", backup, "--replace", "--yes")["notes"])
 
 
 def test_sentinels_are_asked_for_a_replica_that_is_ahead_only_after_a_confirmation(

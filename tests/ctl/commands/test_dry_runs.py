@@ -68,5 +68,6 @@ def test_the_dry_run_of_a_restore_has_the_notes_of_the_run(ctl: Any, create: Cre
     send(port, "DEL {t}sum")
     foreseen = ctl.json("restore", backup, "--skip-existing", "--dry-run")["risks"]
     notes = ctl.json("restore", backup, "--skip-existing", "--yes")["notes"]
-    assert len(notes) == 2
-    assert {*notes} <= {*foreseen}
+    for subject in ("search index", "compaction rule"):
+        assert subject in " ".join(notes)
+    assert {*notes} == {*foreseen}
