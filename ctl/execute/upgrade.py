@@ -385,8 +385,19 @@ class _NodeUpgrade:
         if only_copy:
             loaded = loaded_file([*(await self._persistence(after)).items()])
             require_same_file(self._name, only_copy, loaded, "resume")
+            if {"maxmemory", "maxmemory-policy"} & {*changed}:
+                self._require_no_evictions(after)
         self._check_version(after, "after the command")
         return after
+
+    def _require_no_evictions(self, snapshot: ClusterSnapshot) -> None:
+        member = snapshot.member(self._step.node)
+        if member and member.view and int(member.view.info.get("evicted_keys", 0)):
+            raise CtlError(
+                f"{self._name} restarted with another maxmemory or policy, and has evicted keys",
+                "Copy its data files now, and start it from that copy with its former settings. "
+                "Then make the files of all nodes match their running settings, and resume.",
+            )
 
     async def _settings(self, member: Member | None) -> dict[str, str]:
         view = member.view if member else None

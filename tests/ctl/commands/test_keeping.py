@@ -634,3 +634,18 @@ def test_a_drill_by_commands_keeps_users_and_settings(
         assert "instead of its AOF" in " ".join(drill(*line, status=1).split())
     finally:
         subprocess.run([cli, "-p", str(replica), "SHUTDOWN", "NOSAVE"], check=False)
+
+
+def test_an_upgrade_stops_when_the_only_copy_restarts_with_less_memory(
+    ctl: Any, create: Create, redis_server_path: str
+) -> None:
+    port, cli = create(1, 0, "--server", redis_server_path), program("redis-cli")
+    send(port, "CONFIG SET maxmemory 8mb maxmemory-policy allkeys-lru", "CONFIG REWRITE")
+    send(port, "CONFIG SET maxmemory 0", "SETRANGE large 10000000 x")
+    start = f"{redis_server_path} {ctl.directory}/{port}/node.conf --daemonize yes"
+    where = ("--addr", f"127.0.0.1:{port}", "--allow-outage", "--yes")
+    try:
+        said = ctl("upgrade", *where, "--restart-command", f"{cli} -p {port} SHUTDOWN; {start}", status=1)
+        assert "has evicted keys" in said
+    finally:
+        subprocess.run([cli, "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
