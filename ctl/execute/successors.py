@@ -55,18 +55,21 @@ class SuccessorCheck:
                 raise PlanError(difference, f"It must not take over. {COPY_AGAIN}")
 
     async def difference(self, snapshot: ClusterSnapshot, replica: Member) -> str:
-        """Empty if none is found. A replica without a link is left to the callers' checks of health."""
+        """Empty if none is found."""
         primary = snapshot.member(replica.line.primary_id or "")
-        if not (primary and primary.reachable and primary.line.slots and replica.link_state == "up"):
-            return ""
-        if all(each.server.startswith("shoal") for each in (primary, replica)):
-            return ""
-        if os.environ.get(NO_COMPARISON) == "1":
+        if primary is None or not needs_comparison(primary, replica):
             return ""
         difference, doubt = await self.compare(self, primary, replica)
         if doubt:
             self.on_event(Note(f"{replica.name} was not fully compared with its primary: {doubt}."))
         return difference and f"{replica.name} differs from its primary: {difference}"
+
+
+def needs_comparison(primary: Member, replica: Member) -> bool:
+    """A replica without a link is left to the callers' checks of health."""
+    is_linked = primary.reachable and bool(primary.line.slots) and replica.link_state == "up"
+    is_exact = all(each.server.startswith("shoal") for each in (primary, replica))
+    return is_linked and not is_exact and os.environ.get(NO_COMPARISON) != "1"
 
 
 def successors(snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[Member]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -38,6 +39,7 @@ from ctl.backup.render.archiver import event_line
 from ctl.backup.render.page import backup_page
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
 from ctl.commands.report_files import html_option, require_writable, write_pages
+from ctl.commands.successors import replica_comparison
 from ctl.errors import UsageError
 from ctl.execute.fleet import concurrently
 from ctl.execute.local.cluster import server_command
@@ -121,7 +123,7 @@ def command(where: Path, **options: Any) -> None:
         check_new(where)
     if options["html"] is not None:
         require_writable([options["html"]])
-    ask = _request(where, options)
+    ask = replace(_request(where, options), compare=replica_comparison())
     if options["dry_run"]:
         require_unlocked(where)
         _show_sources(ask, as_json=options["as_json"])

@@ -50,10 +50,13 @@ from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
 from ctl.execute.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
 from ctl.execute.settings import current_settings
 from ctl.execute.steady_time import clock_step_ms
+from ctl.execute.successors import CompareReplica, SuccessorCheck, needs_comparison
 from ctl.execute.users import shared_users
 from ctl.inspection import user_digest
 from ctl.plan.clocks import offset_from_ctl_ms
 from ctl.plan.engines import replica_version
+from ctl.plan.failover import COPY_AGAIN
+from ctl.plan.steps import Event, Note
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from ctl.text import count, listed, span
 from gossip.slots import SlotSet
@@ -106,7 +109,10 @@ class TransferMeter:
 
 @dataclass(frozen=True, slots=True)
 class BackupRequest:
-    """A request for a backup: of which cluster, and into which directory. `number` goes into the manifest."""
+    """A request for a backup: of which cluster, and into which directory. `number` goes into the manifest.
+
+    Without `compare`, a primary stands in for a replica that would need a comparison.
+    """
 
     seeds: tuple[Address, ...]
     credentials: Credentials
@@ -114,15 +120,37 @@ class BackupRequest:
     from_replicas: bool
     timeout_s: float
     number: int = 0
+    compare: CompareReplica | None = None
 
 
 async def plan_backup(ask: BackupRequest) -> tuple[ShardSource, ...]:
     """The node that would supply each shard's snapshot. Raises CtlError."""
     async with Fleet(ask.credentials) as fleet:
-        sources = choose_sources(await gather(fleet, ask.seeds), replicas=ask.from_replicas)
+        sources, _ = await _complete_sources(fleet, await gather(fleet, ask.seeds), ask)
         await concurrently(partial(_require_permissions, fleet, each.address) for each in sources)
-        await _require_current(fleet, sources, ask.timeout_s)
         return sources
+
+
+async def _complete_sources(
+    fleet: Fleet, snapshot: ClusterSnapshot, ask: BackupRequest
+) -> tuple[tuple[ShardSource, ...], list[str]]:
+    """The sources, and notes on them. Raises CtlError if a replica lacks data of its primary."""
+    sources, notes = [*choose_sources(snapshot, replicas=ask.from_replicas)], list[str]()
+    await _require_current(fleet, tuple(sources), ask.timeout_s)
+
+    def on_event(event: Event) -> None:
+        if isinstance(event, Note):
+            notes.append(event.text)
+
+    for at, each in enumerate(sources):
+        if ask.compare is not None:
+            check = SuccessorCheck(ask.compare, ask.credentials, ask.timeout_s, on_event, may_pause=False)
+            if difference := await check.difference(snapshot, each.giver):
+                raise CtlError(difference, f"{COPY_AGAIN} Until then, leave --from-replicas out.")
+        elif needs_comparison(each.primary, each.giver):
+            sources[at] = ShardSource(each.primary, each.primary)
+            notes.append(f"{each.primary.name} gave its own snapshot, since a replica may skip commands.")
+    return tuple(sources), notes
 
 
 async def _require_permissions(fleet: Fleet, node: Address) -> None:
@@ -151,8 +179,7 @@ async def _take(
     started_ms, started = round(time.time() * 1000), trio.current_time()
     async with Fleet(ask.credentials) as fleet:
         before = await gather(fleet, ask.seeds)
-        sources = choose_sources(before, replicas=ask.from_replicas)
-        await _require_current(fleet, sources, ask.timeout_s)
+        sources, source_notes = await _complete_sources(fleet, before, ask)
         settings, unreported = await _settings(fleet, before)
         users = await shared_users(fleet, [view.address for view in before.views])
         meter = TransferMeter(on_progress, "waiting for snapshots")
@@ -177,7 +204,7 @@ async def _take(
             cluster=cluster_of(before),
             current_epoch=max(view.current_epoch for view in before.views),
             shards=shards,
-            notes=(*unreported, *cut_notes, *waiting, *_notes(before, takers)),
+            notes=(*source_notes, *unreported, *cut_notes, *waiting, *_notes(before, takers)),
             users={name: user_digest(rules) for name, rules in users.items()},
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,

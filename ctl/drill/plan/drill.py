@@ -17,7 +17,14 @@ from ctl.node_names import split_names
 from ctl.plan.durable import is_durable
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
-from ctl.plan.rolling import outages, require_health, require_room, restart_order, without_replica
+from ctl.plan.rolling import (
+    outages,
+    require_health,
+    require_room,
+    require_settled_slots,
+    restart_order,
+    without_replica,
+)
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, Member
 from ctl.text import count, listed
 
@@ -138,6 +145,8 @@ def _plan(
     everybody = (snapshot.members,)
     if kind == "kill":
         victim = _one_primary(snapshot, named)
+        if victim.line.importing and not victim.line.slots:  # no replica can take over from it
+            require_settled_slots(snapshot)
         title = f"kill {victim.name}, and start it again after {lasts_s:g} s"
         fears = _fears(snapshot, victim, by_sentinels=by_sentinels)
         saved = (victim,) if _returns_to_snapshot(snapshot, victim, refuses_empty=refuses_empty) else ()

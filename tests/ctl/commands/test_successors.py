@@ -9,11 +9,14 @@ from threading import Event
 from typing import Any
 
 import pytest
+import trio
 from redis import Redis
 
+from ctl.backup.execute.take import BackupRequest, plan_backup
+from ctl.execute.fleet import Credentials
 from programs import program
-from small_clusters import Create, send
-from waiting import wait_until
+from small_clusters import Create, half_move, send
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -56,6 +59,10 @@ def test_a_restart_does_not_hide_a_skipped_write(ctl: Any, create: Create, tmp_p
         assert "differs from its primary: key 'a'" in ctl(*line.split(), "--yes", status=1)
     for kind in ("kill", "restart-rolling"):
         assert "differs from its primary" in type(ctl)(ctl.directory, "drill")(kind, *BRIEFLY, status=1)
+    for mode in ("--dry-run", "--yes"):
+        assert "differs from its primary" in ctl("backup", f"{tmp_path}/b", "--from-replicas", mode, status=1)
+    of_archiver = BackupRequest(tuple(ctl.cluster.addresses), Credentials(), tmp_path / "b", True, TIMEOUT_S)
+    assert [each.address.port for each in trio.run(plan_backup, of_archiver)] == [port]
     assert "nothing is unfinished" in ctl("resume")
     ctl("upgrade", "--dry-run", SHOAL_TRUST_REPLICAS="1")
     ctl("stop", str(port + 1))
@@ -104,6 +111,9 @@ def test_sentinels_are_asked_for_no_incomplete_replica(watched: Any, free_run: C
     wait_for_sync(port, port + 1)
     send(port + 1, "CONFIG SET replica-read-only no", "DEL a")
     assert "differs from its primary: key 'a': missing" in watched("failover", status=2)
+    drill = type(watched)(watched.directory, "drill")
+    line = ("kill", "--sentinel", "--dir", str(watched.directory), "--duration", "0.1", *BRIEFLY)
+    assert "differs from its primary" in drill(*line, status=1)
 
 
 def test_a_replica_that_would_evict_is_not_promoted(ctl: Any, create: Create) -> None:
@@ -118,3 +128,11 @@ def test_a_replica_that_would_evict_is_not_promoted(ctl: Any, create: Create) ->
     ctl("set-config", "maxmemory", "0", "--yes")
     ctl("failover", str(port))
     assert send(port + 1, "EXISTS large") == 1
+
+
+def test_a_drill_kills_no_target_that_nothing_can_replace(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    ctl("add-node", "--yes")
+    half_move(port, port + 1)
+    drill = type(ctl)(ctl.directory, "drill")
+    assert "half-moved slot" in drill("kill", str(port + 1), "--duration", "0.1", *BRIEFLY, status=1)

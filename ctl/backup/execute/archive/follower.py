@@ -31,6 +31,7 @@ from ctl.execute.replication_link import (
     read_stream,
     start_backlog,
 )
+from ctl.execute.successors import needs_comparison
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Member, parse_info
 from node.resp.client import LinkError, ReplyError
@@ -183,7 +184,8 @@ class PrimaryFollower:
         is_gap = bool(primary.line.slots) and recorder.writer.lineage.path_to(end) is None
         recorder.timeline.note_obstacle(f"waiting for a snapshot of {primary.name}")
         replica = best_replica(self._topology.snapshot, primary) if self._ask.from_replicas else None
-        source, path = ShardSource(primary, replica or primary), recorder.writer.new_resync_path()
+        giver = replica if replica and not needs_comparison(primary, replica) else primary
+        source, path = ShardSource(primary, giver), recorder.writer.new_resync_path()
         try:
             shard = await take_shard(self._topology.fleet, source, path, self._ask.timeout_s)
         except CtlError as error:
