@@ -12,6 +12,7 @@ counted; `restore` skips them.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack, aclosing
@@ -154,13 +155,13 @@ async def _complete_sources(
 
 
 async def _require_permissions(fleet: Fleet, node: Address) -> None:
-    """An invalid offset is refused after the ACL check, and starts no snapshot."""
+    """An invalid offset, or on Redis the pipeline, is refused after the ACL check, and starts no snapshot."""
     with link_errors(node, ""):
         async with await fleet.connect(node) as client:
             replconf, psync = await client.pipeline([("REPLCONF", "capa", "eof"), ("PSYNC", "?", "none")])
     if isinstance(replconf, ReplyError) and replconf.code == "NOPERM":
         raise SyncRefusedError(node, replconf.text)
-    if isinstance(psync, ReplyError) and "not an integer" not in psync.text:
+    if isinstance(psync, ReplyError) and not re.search("not an integer|pending output", psync.text):
         raise SyncRefusedError(node, psync.text)
 
 

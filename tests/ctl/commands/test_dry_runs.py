@@ -11,6 +11,7 @@ import pytest
 from ctl.commands.apply import read_plan
 from ctl.execute.journal import Journal, journals_of
 from ctl.execute.lock import KEY
+from programs import program
 from small_clusters import Create, send
 
 pytestmark = pytest.mark.extended
@@ -71,3 +72,9 @@ def test_the_dry_run_of_a_restore_has_the_notes_of_the_run(ctl: Any, create: Cre
     for subject in ("search index", "compaction rule"):
         assert subject in " ".join(notes)
     assert {*notes} == {*foreseen}
+
+
+def test_the_dry_run_of_a_backup_accepts_redis(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(1, 0, "--server", program("redis-server"))
+    ctl("backup", str(tmp_path / "backup"), "--dry-run")
+    assert send(port, "INFO")["sync_full"] == 0
