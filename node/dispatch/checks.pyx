@@ -198,6 +198,8 @@ cdef class Checks:
                 set_eviction_due(self.state, True)
             if is_eviction_due(self.state):
                 return not self.state.flags & BUSY
+        if _is_restore(call) and counted > self.state.memory_limit_bytes:  # it may have to wait, whoever has met the alarm
+            return not self.state.flags & BUSY
         if not self.state.flags & OUT_OF_MEMORY or self.state.flags & BUSY:
             return False
         return (call.command.flags & DENYOOM or call.command.runs_script or call.command.identity in (EXEC, RESERVE)) and (
@@ -450,5 +452,5 @@ cdef int _reject_with(Call call, bytes error) except -1:
     return REJECTED
 
 
-cdef bint _is_restore(Call call) except -1:
-    return call.client.is_connected and not call.from_primary and call.command.flags & RESTORES
+cdef inline bint _is_restore(Call call) noexcept nogil:
+    return call.command.flags & RESTORES and call.client.is_connected and not call.from_primary

@@ -327,7 +327,8 @@ def test_restore_compresses_a_long_string_at_once_under_lru() -> None:
         assert size < len(page) / 2
 
 
-def test_restores_wait_for_a_better_dictionary() -> None:
+@pytest.mark.parametrize("has_reads", [False, True])
+def test_restores_wait_for_a_better_dictionary(has_reads: bool) -> None:
     """They would outrun its trial, which must find the strings among many other keys."""
     with Node(config=ON) as node:
         client = connect(node)
@@ -340,6 +341,8 @@ def test_restores_wait_for_a_better_dictionary() -> None:
         with client.pipeline(transaction=False) as pipeline:
             for number in range(2000, 12_000):
                 pipeline.restore(key(number), 0, dump_payload(document(number, "user"), compress=False))
+                if has_reads:
+                    pipeline.exists(key(number))
             pipeline.execute()
         assert client.dbsize() == 512_000
 
@@ -362,12 +365,13 @@ def test_restores_that_stop_short_of_the_limit_get_a_better_dictionary() -> None
 def test_restores_do_not_wait_in_a_cache_that_evicts_anyway() -> None:
     with Node(config=ON) as node:
         fill(client := connect(node), range(10_000))
-        client.config_set("maxmemory", counted_bytes(at_rest(client)), "maxmemory-policy", "allkeys-random")
-        fill(client, range(10_000, 10_400), lambda _: random.randbytes(1000))
+        at_rest(client)
+        client.config_set("maxmemory", "20mb", "maxmemory-policy", "allkeys-random")
+        fill(client, range(10_000, 30_000), lambda _: random.randbytes(1000))
         assert client.info()["evicted_keys"]
         with client.pipeline(transaction=False) as pipeline:
             pipeline.info("memory")
-            for number in range(100):
+            for number in range(200):
                 pipeline.restore(number, 0, dump_payload(random.randbytes(1000), compress=False))
                 pipeline.info("memory")
             work_ms = [info["compression_cpu_milliseconds"] for info in pipeline.execute()[::2]]
