@@ -69,7 +69,12 @@ def needs_comparison(primary: Member, replica: Member) -> bool:
     """A replica without a link is left to the callers' checks of health."""
     is_linked = primary.reachable and bool(primary.line.slots) and replica.link_state == "up"
     is_exact = all(each.server.startswith("shoal") for each in (primary, replica))
-    return is_linked and not is_exact and os.environ.get(NO_COMPARISON) != "1"
+    has_evicted_alone = _has_evicted(replica) and not _has_evicted(primary)  # replica-ignore-maxmemory no
+    return is_linked and (has_evicted_alone or not is_exact) and os.environ.get(NO_COMPARISON) != "1"
+
+
+def _has_evicted(member: Member) -> bool:
+    return member.view is not None and member.view.info.get("evicted_keys", "0") != "0"
 
 
 def successors(snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[Member]:

@@ -105,23 +105,13 @@ def eviction_risk(replica: Member, primary: Member) -> str:
     if replica.view is None or primary.view is None or not primary.view.key_count:
         return ""
     own, theirs = (Capacity.of(view.address, view.info) for view in (replica.view, primary.view))
-    # With `replica-ignore-maxmemory no` it has evicted them already.
-    data_bytes = max(
-        own.used_bytes, theirs.used_bytes if int(replica.view.info.get("evicted_keys", 0)) else 0
-    )
     is_alike = theirs.evicts and theirs.limit_bytes <= own.limit_bytes
-    if not own.evicts or is_alike or data_bytes <= own.limit_bytes:
+    if not own.evicts or is_alike or own.used_bytes <= own.limit_bytes:
         return ""
     return (
-        f"{replica.name} would evict keys that its primary keeps: they need {size(data_bytes)}, "
+        f"{replica.name} would evict keys that its primary keeps: they need {size(own.used_bytes)}, "
         f"and its maxmemory is {size(own.limit_bytes)} ({own.policy})"
     )
-
-
-def require_no_eviction(replica: Member, primary: Member) -> None:
-    """Raises PlanError if keys would be evicted because the replica takes over."""
-    if risk := eviction_risk(replica, primary):
-        raise PlanError(risk, "Give both the same maxmemory and policy first: `ctl cluster set-config`.")
 
 
 def shortages(

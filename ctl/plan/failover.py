@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from ctl.plan.capacity import require_no_eviction
+from ctl.plan.capacity import eviction_risk
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.durable import confirmation
 from ctl.plan.only_copy import require_filled
@@ -24,6 +24,7 @@ from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
 _LACKS_DATA = ("not-in-sync", "behind", "unproven-files", "unusable-peer", "below-floor")
+SETTLE_MOVE = "Let the move finish, or settle it with `ctl cluster fix`."
 COPY_AGAIN = "Stop it, remove its dump.rdb and start it again, so that it copies all data."
 """For a replica that has skipped a command. With that file it would continue, and no longer report that."""
 
@@ -112,7 +113,19 @@ def require_complete(snapshot: ClusterSnapshot, replica: str) -> None:
     if lacks := lacking(snapshot, replica):
         raise PlanError(lacks, f"It must not take over. {COPY_AGAIN}")
     if (member := snapshot.member(replica)) and (primary := snapshot.member(member.line.primary_id or "")):
-        require_no_eviction(member, primary)
+        require_fit(member, primary)
+
+
+def require_fit(replica: Member, primary: Member) -> None:
+    """Raises PlanError if the replica, once promoted, would evict keys or deny that they exist."""
+    if risk := eviction_risk(replica, primary):
+        raise PlanError(risk, "Give both the same maxmemory and policy first: `ctl cluster set-config`.")
+    has_redis = any(each.server.startswith("redis") for each in (replica, primary))
+    if has_redis and (primary.line.migrating or primary.line.importing):
+        raise PlanError(
+            f"{primary.name} has a half-moved slot, and with Redis a replica does not know of the move",
+            SETTLE_MOVE,
+        )
 
 
 def lacking(snapshot: ClusterSnapshot, node: str) -> str:

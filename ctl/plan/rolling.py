@@ -7,11 +7,10 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ctl.inspection import user_digest
-from ctl.plan.capacity import require_no_eviction
 from ctl.plan.change import Restart, Step, TrialStart
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.engines import check_compatible, lacks_voters
-from ctl.plan.failover import find_one, require_complete
+from ctl.plan.failover import SETTLE_MOVE, find_one, require_complete, require_fit
 from ctl.plan.findings.finding import names
 from ctl.plan.findings.streams import has_skipped
 from ctl.plan.steps import ArgumentError, PlanError
@@ -46,11 +45,11 @@ def require_no_skips(snapshot: ClusterSnapshot) -> None:
         require_complete(snapshot, replica.node_id)
 
 
-def require_room(snapshot: ClusterSnapshot, leaving: Iterable[Member]) -> None:
-    """Raises PlanError if a replica that takes over from one of these nodes would evict keys."""
+def require_fit_replicas(snapshot: ClusterSnapshot, leaving: Iterable[Member]) -> None:
+    """Raises PlanError unless each replica of these nodes is fit to take over."""
     for member in leaving:
         for replica in snapshot.replicas_of(member.node_id):
-            require_no_eviction(replica, member)
+            require_fit(replica, member)
 
 
 def require_settled_slots(snapshot: ClusterSnapshot) -> None:
@@ -64,7 +63,7 @@ def require_settled_slots(snapshot: ClusterSnapshot) -> None:
     if moving:
         raise PlanError(
             f"{names(moving, 'has')} a half-moved slot: a restart could lose its keys",
-            "Let the move finish, or settle it with `ctl cluster fix`.",
+            SETTLE_MOVE,
         )
 
 
@@ -170,7 +169,7 @@ def plan_upgrade(
     if twice := next((member for member in named if named.count(member) > 1), None):
         raise ArgumentError(f"{twice.name} is named twice")
     members = restart_order(snapshot, named)
-    require_room(snapshot, members)
+    require_fit_replicas(snapshot, members)
     alone = without_replica(snapshot, members)
     for member in alone:
         require_persistence(member, settings.get(member.node_id, {}))

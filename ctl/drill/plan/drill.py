@@ -19,8 +19,8 @@ from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
 from ctl.plan.rolling import (
     outages,
+    require_fit_replicas,
     require_health,
-    require_room,
     require_settled_slots,
     restart_order,
     without_replica,
@@ -123,7 +123,7 @@ def plan_drill(
     """
     opts = duration_s, node_timeout_ms, sync_delay_ms
     drill = _plan(snapshot, kind, nodes, sides, *opts, by_sentinels=by_sentinels, refuses_empty=refuses_empty)
-    require_room(snapshot, drill.victims)
+    require_fit_replicas(snapshot, drill.victims)
     return replace(drill, lost_max=0) if is_durable(snapshot) and not by_sentinels else drill
 
 

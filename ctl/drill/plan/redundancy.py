@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from ctl.plan.autopilot_status import AutopilotStatus
 from ctl.plan.clocks import require_no_skew
-from ctl.plan.rolling import require_room
+from ctl.plan.rolling import require_fit_replicas
 from ctl.plan.steps import PlanError
 from ctl.plan.voters import AUTO
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
@@ -57,7 +57,7 @@ def require_expendable(snapshot: ClusterSnapshot, member: Member) -> None:
             "Turn that off first: `ctl cluster set-config cluster-replica-no-failover no`.",
         )
     require_no_skew(replicas, [member])
-    require_room(snapshot, [member])
+    require_fit_replicas(snapshot, [member])
     if not snapshot.is_majority(snapshot.identities - {member.node_id}):
         raise PlanError(
             f"without {member.name} no majority is left to elect a replica",

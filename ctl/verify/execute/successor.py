@@ -32,11 +32,15 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
     assert primary.view is not None, "it answered"
     assert replica.view is not None, "its link is up"
     readable = {*(primary.line.slots - SlotSet(primary.line.migrating))}
+    has_unsharded = bool(primary.view.unsharded)
     doubt = "a slot is half moved" if primary.line.migrating or primary.line.importing else ""
 
     def show(done: TransferProgress) -> None:
         if done.elapsed_s > QUIET_S:
             check.on_event(Waiting(f"{done.title}: {done.keys:,} of {done.keys_total:,} keys", may_last=True))
+
+    def is_unreadable(db: int, key: bytes) -> bool:
+        return not (db and has_unsharded) and key_slot(key) not in readable
 
     async def caught_up() -> None:
         try:
@@ -47,9 +51,7 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
     async with Fleet(check.credentials) as fleet:
         source = await open_server(fleet, primary.view.address, check.timeout_s)
         copy = await open_server(fleet, replica.view.address, check.timeout_s)
-        comparison = Comparison(
-            source, copy, caught_up, ignores=lambda _, key: key_slot(key) not in readable, is_whole=False
-        )
+        comparison = Comparison(source, copy, caught_up, ignores=is_unreadable, is_whole=False)
         report = comparison.report
         try:
             await comparison.run(show, f"comparing {replica.name} with its primary")

@@ -136,3 +136,21 @@ def test_a_drill_kills_no_target_that_nothing_can_replace(ctl: Any, create: Crea
     half_move(port, port + 1)
     drill = type(ctl)(ctl.directory, "drill")
     assert "half-moved slot" in drill("kill", str(port + 1), "--duration", "0.1", *BRIEFLY, status=1)
+
+
+def test_a_replica_that_has_evicted_by_itself_is_compared(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    send(port, "SETRANGE large 20000000 x")
+    wait_for_sync(port, port + 1)
+    send(port + 1, "CONFIG SET replica-ignore-maxmemory no maxmemory 16mb maxmemory-policy allkeys-lru")
+    wait_until(lambda: send(port + 1, "INFO")["evicted_keys"], "the replica has evicted")
+    ctl("set-config", "maxmemory", "0", "--yes")
+    assert "differs from its primary" in ctl("failover", str(port), status=1)
+
+
+def test_redis_does_not_fail_over_while_a_slot_is_half_moved(ctl: Any, create: Create) -> None:
+    port = create(4, 1, "--server", program("redis-server"))
+    half_move(port + 1, port)
+    said = ctl("failover", str(port + 1), status=None)
+    assert "ASK" in ctl("call", "GET", "a", status=1), "its owner would deny that the key exists"
+    assert "half-moved slot" in said
