@@ -12,7 +12,8 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ctl.execute.fleet import Credentials
+from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.settings import readable_settings
 from ctl.plan.change import Failover, Restart, Step
 from ctl.plan.failover import COPY_AGAIN, require_complete
 from ctl.plan.findings.streams import has_skipped
@@ -20,6 +21,7 @@ from ctl.plan.steps import Note, OnEvent, PlanError
 from ctl.snapshot import ClusterSnapshot, Member
 
 NO_COMPARISON = "SHOAL_TRUST_REPLICAS"
+_IGNORES_LIMIT = "replica-ignore-maxmemory"
 
 
 class ReplicaVerdict(NamedTuple):
@@ -57,7 +59,7 @@ class SuccessorCheck:
     async def difference(self, snapshot: ClusterSnapshot, replica: Member) -> str:
         """Empty if none is found."""
         primary = snapshot.member(replica.line.primary_id or "")
-        if primary is None or not needs_comparison(primary, replica):
+        if primary is None or not await needs_comparison(self.credentials, primary, replica):
             return ""
         difference, doubt = await self.compare(self, primary, replica)
         if doubt:
@@ -65,16 +67,17 @@ class SuccessorCheck:
         return difference and f"{replica.name} differs from its primary: {difference}"
 
 
-def needs_comparison(primary: Member, replica: Member) -> bool:
+async def needs_comparison(credentials: Credentials, primary: Member, replica: Member) -> bool:
     """A replica without a link is left to the callers' checks of health."""
-    is_linked = primary.reachable and bool(primary.line.slots) and replica.link_state == "up"
-    is_exact = all(each.server.startswith("shoal") for each in (primary, replica))
-    has_evicted_alone = _has_evicted(replica) and not _has_evicted(primary)  # replica-ignore-maxmemory no
-    return is_linked and (has_evicted_alone or not is_exact) and os.environ.get(NO_COMPARISON) != "1"
-
-
-def _has_evicted(member: Member) -> bool:
-    return member.view is not None and member.view.info.get("evicted_keys", "0") != "0"
+    is_linked = primary.reachable and primary.line.slots and replica.link_state == "up"
+    if replica.view is None or not is_linked or os.environ.get(NO_COMPARISON) == "1":
+        return False
+    if not all(each.server.startswith("shoal") for each in (primary, replica)):
+        return True
+    if replica.view.info.get("evicted_keys", "0") == "0":
+        return False
+    async with Fleet(credentials) as fleet:  # it may have evicted them while it was a primary
+        return "no" in (await readable_settings(fleet, replica.view.address, _IGNORES_LIMIT)).values()
 
 
 def successors(snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[Member]:

@@ -148,9 +148,9 @@ async def _complete_sources(
             check = SuccessorCheck(ask.compare, ask.credentials, ask.timeout_s, on_event, may_pause=False)
             if difference := await check.difference(snapshot, each.giver):
                 raise CtlError(difference, f"{COPY_AGAIN} Until then, leave --from-replicas out.")
-        elif needs_comparison(each.primary, each.giver):
+        elif await needs_comparison(ask.credentials, each.primary, each.giver):
             sources[at] = ShardSource(each.primary, each.primary)
-            notes.append(f"{each.primary.name} gave its own snapshot, since a replica may skip commands.")
+            notes.append(f"{each.primary.name} gave its own snapshot, since its replica may lack writes.")
     return tuple(sources), notes
 
 

@@ -184,8 +184,9 @@ class PrimaryFollower:
         is_gap = bool(primary.line.slots) and recorder.writer.lineage.path_to(end) is None
         recorder.timeline.note_obstacle(f"waiting for a snapshot of {primary.name}")
         replica = best_replica(self._topology.snapshot, primary) if self._ask.from_replicas else None
-        giver = replica if replica and not needs_comparison(primary, replica) else primary
-        source, path = ShardSource(primary, giver), recorder.writer.new_resync_path()
+        if replica and await needs_comparison(self._topology.fleet.credentials, primary, replica):
+            replica = None
+        source, path = ShardSource(primary, replica or primary), recorder.writer.new_resync_path()
         try:
             shard = await take_shard(self._topology.fleet, source, path, self._ask.timeout_s)
         except CtlError as error:
