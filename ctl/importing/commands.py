@@ -43,10 +43,11 @@ from ctl.sources.commands import (
     source_options,
     without_url,
 )
-from ctl.sources.execute.defaults import defaults_of
-from ctl.sources.execute.files import files_of, inspect_files
+from ctl.sources.execute.files import ReplayOptions, files_of, inspect_files
 from ctl.sources.execute.hints import at_source
+from ctl.sources.plan.formats import FileFormat
 from ctl.sources.plan.origin import DataSource
+from ctl.verify.execute.content import content_of
 
 SECONDS = click.FloatRange(0.1)
 COPYING = (
@@ -109,7 +110,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
         _reopen(source, dry_run=dry_run, options=options)
         return
     order = _order(options)
-    origin = _origin(source, order, as_json=as_json)
+    origin = _origin(source, order, options["file_format"], as_json=as_json)
     plan = run(lambda: inspect_target(order, origin))
     if dry_run:
         show_dry_run(plan, partial(predict, order, origin), "import", as_json=as_json)
@@ -181,7 +182,9 @@ def _order(options: dict[str, Any]) -> ImportOptions:
     )
 
 
-def _origin(source: str, order: ImportOptions, *, as_json: bool) -> DataSource:
+def _origin(
+    source: str, order: ImportOptions, file_format: FileFormat | None, *, as_json: bool
+) -> DataSource:
     """Treats `source` as a file or folder if one exists, otherwise as a server. Raises CtlError."""
     if not is_path(source):
         node = source_address(source)
@@ -196,7 +199,7 @@ def _origin(source: str, order: ImportOptions, *, as_json: bool) -> DataSource:
         click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="shoal-import-"))
     )
     with show.transfer_progress(quiet=as_json) as on_progress:
-        defaults = partial(defaults_of, order.into.seeds, order.into.credentials)
+        replay = ReplayOptions(order.into.seeds, order.into.credentials, file_format, content_of)
         return run(
-            lambda: inspect_files(source, files, order.selection, scratch, on_progress, defaults), ends=ENDS
+            lambda: inspect_files(source, files, order.selection, scratch, on_progress, replay), ends=ENDS
         )

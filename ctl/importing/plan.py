@@ -186,7 +186,8 @@ def _what(origin: DataSource, mode: Mode) -> str:
         if not contents.commands:
             return f"{keys}, from {files}"
         base = f"{count(contents.base_keys, 'key')}, then " if contents.base_keys else ""
-        return f"{base}{count(contents.commands, 'command')}, from {files}; the result is {keys}"
+        read_as = f" (--format {contents.formats[0]})" if len(contents.formats) == 1 else ""
+        return f"{base}{count(contents.commands, 'command')}, from {files}; the result is {keys}{read_as}"
     snapshot = "from a snapshot, consistent at one moment"
     if len(origin.nodes) > 1:
         snapshot = "from snapshots that the shards take at different moments"

@@ -25,6 +25,12 @@ _OPTIONS = (
         "--source-password", envvar="SHOAL_SOURCE_PASSWORD", show_envvar=True, help="Password at the source."
     ),
     click.option("--source-tls", is_flag=True, help="Use TLS to the source, with the files given for --tls."),
+    click.option(
+        "--format",
+        "file_format",
+        type=click.Choice(["aof", "pipe"]),
+        help="Whether a file of commands is a server's log, or input for `redis-cli --pipe`.",
+    ),
 )
 
 

@@ -72,6 +72,7 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
         options["timeout"],
         options["pause"],
         1000 * options["ttl_tolerance"],
+        options["file_format"],
     )
 
     async def verify(on_progress: Callable[[TransferProgress], None]) -> VerifyReport:

@@ -13,7 +13,7 @@ from node.persistence.aof.service import Aof
 _FREEING_S = 0.02  # after each block of the file
 
 
-def new_replay(services: Services, *, at_once: bool = False) -> Replay:
+def new_replay(services: Services, *, at_once: bool = False, expires: bool = False) -> Replay:
     """Creates a Replay that loads the files of an AOF into the node."""
     client = services.new_client(0)
     client.from_primary = client.is_loader = True
@@ -34,6 +34,7 @@ def new_replay(services: Services, *, at_once: bool = False) -> Replay:
         skip_modules=services.config[directives.RDB_SKIP_MODULE_VALUES],
         panics=services.config[directives.PROPAGATION_ERROR_BEHAVIOR] == "panic",
         relaxed=services.config[directives.RDB_VERSION_CHECK] == "relaxed",
+        expires=expires,
     )
 
 
@@ -53,7 +54,7 @@ async def load_aof(services: Services) -> bool:
     return found
 
 
-def reload_aof(services: Services) -> None:
+def reload_aof(services: Services, expires: bool = False) -> None:
     """DEBUG LOADAOF: replaces the data set with the AOF's contents, without propagating any change.
 
     Raises AofError if the files do not hold all the data yet. If they cannot be loaded, the process exits:
@@ -70,7 +71,8 @@ def reload_aof(services: Services) -> None:
         services.scripting.take([])
         services.search.take_records([], log)
         cut = services.config[directives.AOF_LOAD_TRUNCATED]
-        load_directory_now(aof.directory, new_replay(services, at_once=True), cut_torn_tail=cut)
+        replay = new_replay(services, at_once=True, expires=expires)
+        load_directory_now(aof.directory, replay, cut_torn_tail=cut)
     except AofError as wrong:
         log.die(str(wrong))
     finally:

@@ -187,8 +187,31 @@ def _jmap(_deps: DebugDeps, _client: Client, _argv: list[bytes]) -> bytes:
     help=("LOADAOF", "    Empty the server and load the data again from the append-only file."),
 )
 def _load_aof(deps: DebugDeps, _client: Client, _argv: list[bytes]) -> bytes:
+    return _reload_aof(deps, expires=False)
+
+
+@SUBCOMMANDS.add(
+    b"LOADAOF-AT",
+    arity=4,
+    help=(
+        "LOADAOF-AT <unix-time-milliseconds> (0|1)",
+        "    Set the clock, and stop it for a LOADAOF. With 1, expiry times take effect as for a client.",
+    ),
+)
+def _load_aof_at(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
+    """ctl replays the files that it imports this way."""
+    at_ms, expires = within(argv[2], 0, 2 * _OFFSET_MS_MAX, SYNTAX), within(argv[3], 0, 1, SYNTAX)
+    deps.clock.set_offset(at_ms - time.time_ns() // 1_000_000)
+    deps.clock.is_stopped, deps.clock.now_ms = True, at_ms
     try:
-        deps.aof.reload()
+        return _reload_aof(deps, expires=bool(expires))
+    finally:
+        deps.clock.is_stopped = False
+
+
+def _reload_aof(deps: DebugDeps, *, expires: bool) -> bytes:
+    try:
+        deps.aof.reload(expires)
     except AofError as failed:
         raise CommandError(f"ERR {failed}".encode()) from None
     return OK

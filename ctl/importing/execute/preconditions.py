@@ -115,7 +115,6 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
         if resumes and order.leftovers is None:
             await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
         clocks = await read_clocks(source, origin.nodes, fleet, primaries)
-        clocks.require_fit(origin)
         risks += clocks.notes(origin.nodes)
     return replace(plan, risks=(*plan.risks, *risks))
 

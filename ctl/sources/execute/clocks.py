@@ -90,15 +90,6 @@ class Clocks:
             for shard, source in enumerate(later.sources)
         )
 
-    def require_fit(self, origin: DataSource) -> None:
-        """Raises CtlError if the replay of a file has used a time that is not the cluster's."""
-        if origin.contents is not None and origin.contents.depends_on_clock and self.offset_ms:
-            by = f"{span(abs(self.offset_ms) / 1000)} {'behind' if self.offset_ms > 0 else 'ahead of'}"
-            raise CtlError(
-                f"this machine's clock is {by} the cluster's, so the TTLs in {origin.title} would be wrong",
-                "Set the clock, or run ctl on the machine of a node.",
-            )
-
     def notes(self, nodes: Sequence[Address]) -> list[str]:
         return [
             f"The clock of {node} is {span(abs(by_ms) / 1000)} {'behind' if by_ms > 0 else 'ahead of'} the "

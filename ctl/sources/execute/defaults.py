@@ -31,10 +31,9 @@ async def check_defaults(
     return bool(theirs and ours)
 
 
-async def defaults_of(seeds: Sequence[Address], credentials: Credentials) -> dict[str, str]:
+async def defaults_of(fleet: Fleet, nodes: Sequence[Address]) -> dict[str, str]:
     """The cluster's defaults for new values, with which a file's commands are replayed."""
-    async with Fleet(credentials) as fleet:
-        return dict(sorted(await _settings(fleet, seeds)))
+    return dict(sorted(await _settings(fleet, nodes)))
 
 
 async def _settings(fleet: Fleet, nodes: Sequence[Address]) -> set[tuple[str, str]]:

@@ -14,13 +14,13 @@ from __future__ import annotations
 import re
 import shutil
 from collections import Counter, defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO
 
-from ctl.backup.execute.restore.replay import replay_node
+from ctl.backup.execute.restore.replay import ReplayResult, replay_node
 from ctl.backup.execute.restore.run import unreadable
 from ctl.backup.execute.restore.trial import temporary_home
 from ctl.backup.execute.take import TransferMeter
@@ -28,12 +28,19 @@ from ctl.backup.plan.backup import MANIFEST, TransferProgress
 from ctl.backup.plan.selection import KeySelection
 from ctl.backup.plan.stream import IGNORED, SLOT_DELETING, Argv, check_commands, database, databases
 from ctl.errors import CtlError, UsageError
+from ctl.execute.context import primary_addresses
+from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.gather import gather
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Item
 from ctl.execute.steady_time import steady_ms
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import TypeCount
-from ctl.sources.plan.expiry import FileExpiry
+from ctl.snapshot import Address
+from ctl.sources.execute.clocks import read_clocks
+from ctl.sources.execute.defaults import defaults_of
+from ctl.sources.plan.formats import FileFormat, possible_formats
 from ctl.sources.plan.origin import DataSource, FileContents
+from ctl.text import name_of
 from node.formats.aof_manifest import Manifest, ManifestError, parse
 from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, ends_in_zeros
 from node.formats.rdb.errors import RdbError, RdbTruncatedError
@@ -43,8 +50,6 @@ from node.resp.client import encode_command
 SUFFIX = ".manifest"
 CHECK = "`shoal-node check-aof` shows details, and what can be recovered."
 LINE_ENDS = "Its line endings were changed in transfer: copy it again, as a binary file."
-KEEP_EXPIRED = ("import-mode", "yes")
-"""For a temporary node: the cluster's clock decides what has expired, not this machine's."""
 _END_MARK = re.compile(rb"[0-9a-f]{40}")
 _DROPPED = IGNORED - {b"script"}
 PACKED = {
@@ -55,6 +60,20 @@ PACKED = {
     b"PK\x03\x04": "unzip",
 }
 """The magic bytes of compressed files, and the tool that decompresses each."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayOptions:
+    """Commands run with the defaults and the clock of the cluster at `seeds`.
+
+    `summarize` takes a DUMP payload and the time. It gives equal results for equal values, or None if all
+    fields have expired.
+    """
+
+    seeds: Sequence[Address]
+    credentials: Credentials
+    file_format: FileFormat | None
+    summarize: Callable[[bytes, int], Hashable]
 
 
 def files_of(path: Path) -> list[Path]:
@@ -118,7 +137,7 @@ async def inspect_files(
     selection: KeySelection,
     scratch: Path,
     on_progress: Callable[[TransferProgress], None],
-    defaults: Callable[[], Awaitable[dict[str, str]]],
+    options: ReplayOptions,
 ) -> DataSource:
     """Reads everything, and replays any commands. The result refers to new files in the folder `scratch`.
 
@@ -137,21 +156,17 @@ async def inspect_files(
             lost = selection.lost_member_ttls(tally.with_member_ttls)
             contents = FileContents(survey.snapshot, len(files), tally.keys.total(), 0, survey.torn, lost)
             if survey.commands:
-                TransferMeter(on_progress, "replaying").add(0)
-                is_clustered = not SLOT_DELETING.isdisjoint(survey.commands)
-                async with replay_node(
-                    1 + max(survey.databases), is_clustered=is_clustered, extra=[KEEP_EXPIRED]
-                ) as node:
-                    check_commands(title, survey.commands, node.table)
-                    result = await node.replay(title, aof, await defaults())
-                    snapshot, tally = Path(shutil.move(result.snapshot, scratch)), _KeyCounter()
+                formats = (options.file_format,) if options.file_format else survey.formats(files)
+                meter = TransferMeter(on_progress, "replaying")
+                result = await _replay(title, survey, aof, formats, options, meter)
+                snapshot, tally = Path(shutil.move(result.snapshot, scratch)), _KeyCounter()
                 await TransferMeter(on_progress, "counting").in_thread(partial(tally.read, snapshot))
                 contents = replace(
                     contents,
                     snapshot=snapshot,
                     commands=survey.commands.total(),
                     skipped={**lost, **result.failures},
-                    depends_on_clock=survey.expiry.depends_on_clock,
+                    formats=formats,
                 )
     except OSError as error:
         if error.filename is not None and Path(error.filename) in files:
@@ -168,6 +183,54 @@ async def inspect_files(
         rare=tally.rare_in(wanted),
         contents=contents,
     )
+
+
+async def _replay(
+    title: str,
+    survey: _FileChecker,
+    aof: Path,
+    formats: Sequence[FileFormat],
+    options: ReplayOptions,
+    meter: TransferMeter,
+) -> ReplayResult:
+    """Raises CtlError unless all `formats` give the same keys. The snapshot is put beside `aof`."""
+    meter.add(0)
+    async with Fleet(options.credentials) as fleet:
+        primaries = primary_addresses(await gather(fleet, options.seeds))
+        defaults = await defaults_of(fleet, primaries)
+        now_ms = (await read_clocks(fleet, (), fleet, primaries)).offset_ms + steady_ms()
+    is_clustered = not SLOT_DELETING.isdisjoint(survey.commands)
+    differing: set[tuple[int, bytes, int]] = set()
+
+    def compare(snapshot: Path, on_bytes: Callable[[int], None]) -> None:
+        for each in _items_in(snapshot, on_bytes):
+            if not isinstance(each, Entry) or (each.expire_at_ms is not None and each.expire_at_ms <= now_ms):
+                continue
+            if (value := options.summarize(each.payload, now_ms)) is not None:
+                differing.symmetric_difference_update([(each.db, each.key, hash((value, each.expire_at_ms)))])
+
+    for name in formats:
+        commands = aof if name == formats[-1] else Path(shutil.copy(aof, aof.with_suffix(".copy")))
+        async with replay_node(1 + max(survey.databases), is_clustered=is_clustered) as node:
+            check_commands(title, survey.commands, node.table)
+            result = await node.replay(title, commands, defaults, at_ms=now_ms, expires=name == "pipe")
+            result = replace(result, snapshot=Path(shutil.move(result.snapshot, aof.with_suffix(".rdb"))))
+        if len(formats) > 1:
+            await meter.in_thread(partial(compare, result.snapshot))
+    if differing:
+        raise CtlError(
+            f"{title} may be an append-only file or input for `redis-cli --pipe`, "
+            f"and the two give different results for {name_of(min(differing)[1][:200])!r}",
+            "Nothing was written. Add --format aof if a server has logged it, or else --format pipe.",
+        )
+    return result
+
+
+def _items_in(snapshot: Path, on_bytes: Callable[[int], None]) -> Iterator[Item]:
+    cutter = Cutter()
+    for piece in _pieces(snapshot, 0, on_bytes):
+        yield from cutter.feed(piece)
+    yield from cutter.close()
 
 
 def read_files(survey: _FileChecker, files: Sequence[Path], on_bytes: Callable[[int], None]) -> None:
@@ -232,9 +295,14 @@ class _FileChecker:
         self.commands: Counter[bytes] = Counter()
         self.databases = {0}
         self.torn = ""
-        self.expiry = FileExpiry(steady_ms())
+        self._has_select = False
         self._aof = aof
         self._selected = self._selected_in_aof = 0
+
+    def formats(self, files: Sequence[Path]) -> tuple[FileFormat, ...]:
+        return possible_formats(
+            files, self.commands, has_snapshot=bool(self.snapshot), has_select=self._has_select
+        )
 
     def read(self, path: Path, on_bytes: Callable[[int], None], *, last: bool) -> None:
         """Checks one file. Raises CtlError for damage, OSError."""
@@ -242,7 +310,6 @@ class _FileChecker:
         with path.open("rb") as file:
             head = file.read(HEADER_BYTES)
         _check_format(path, head)
-        self.expiry.is_aof |= is_rdb(head) or path.suffix == ".aof"
         if is_rdb(head):
             if self.snapshot or self.commands:
                 raise CtlError(f"{path} holds a snapshot, and it is not the first file", CHECK)
@@ -292,7 +359,7 @@ class _FileChecker:
         for argv in commands:
             name = argv[0].lower()
             if name == b"select":
-                self._selected, self.expiry.is_aof = database(argv[-1]), True
+                self._selected, self._has_select = database(argv[-1]), True
             elif name not in _DROPPED and (name != b"cluster" or b"".join(argv[1:2]).lower() == b"flushslot"):
                 self._write(name, argv)
 
@@ -304,7 +371,7 @@ class _FileChecker:
         if self._selected != self._selected_in_aof:
             self._selected_in_aof = self._selected
             self._aof.write(encode_command([b"SELECT", self._selected]))
-        self._aof.write(encode_command(self.expiry.replayed(name, argv)))
+        self._aof.write(encode_command(argv))
         self.commands[name] += 1
         self.databases |= databases(argv, self._selected)
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from ctl.plan.engines import is_since
 from ctl.plan.optional_types import TypeCount
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, keys_by_database, server_name
+from ctl.sources.plan.formats import FileFormat
 from gossip.slots import slot_in
 
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})
@@ -28,8 +29,8 @@ class FileContents:
     """What the source's files hold: `base_keys` keys, and then a number of `commands`.
 
     `snapshot` is an RDB file with the result; None if the files are empty. `torn` says what is truncated,
-    and `skipped` what else is left out, such as commands that failed, and why. The result `depends_on_clock`
-    of this machine if there are relative TTLs or the like.
+    and `skipped` what else is left out, such as commands that failed, and why. The commands give this result
+    in each of the `formats`.
     """
 
     snapshot: Path | None
@@ -38,7 +39,7 @@ class FileContents:
     commands: int = 0
     torn: str = ""
     skipped: Mapping[str, str] = field(default_factory=dict)
-    depends_on_clock: bool = False
+    formats: tuple[FileFormat, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,15 +21,18 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, ShardFile, TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.sources.execute.clocks import Clocks, read_clocks
-from ctl.sources.execute.defaults import defaults_of
-from ctl.sources.execute.files import KEEP_EXPIRED, files_of, inspect_files
+from ctl.sources.execute.clocks import read_clocks
+from ctl.sources.execute.files import ReplayOptions, files_of, inspect_files
 from ctl.sources.execute.losses import noting_losses
+from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import read_definitions, read_documents
 from ctl.verify.execute.run import VerifyOptions, until_undisturbed
 from ctl.verify.execute.side import ClusterReader, ServerReader, open_cluster, open_server
 from ctl.verify.plan import NOT_IN_SOURCE, Subject, VerifyReport
 from node.base.free_memory import free_bytes
+
+KEEP_EXPIRED = ("import-mode", "yes")
+"""For a temporary node: the cluster's clock decides what has expired, not this machine's."""
 
 OnProgress = Callable[[TransferProgress], None]
 
@@ -42,8 +45,8 @@ async def _compare_path(job: VerifyOptions, path: Path, on_progress: OnProgress)
     async with Fleet(job.credentials) as fleet:
         cluster = await open_cluster(fleet, job.seeds, job.timeout_s)
         # It refuses clocks that disagree: the latest would hide the keys of the other nodes.
-        clocks = await read_clocks(fleet, (), fleet, cluster.nodes)
-        verify = _verify_backup if (path / MANIFEST).is_file() else partial(_verify_files, clocks)
+        await read_clocks(fleet, (), fleet, cluster.nodes)
+        verify = _verify_backup if (path / MANIFEST).is_file() else _verify_files
         async with noting_losses(fleet, cluster.nodes) as losses:
             report = await verify(job, cluster, path, on_progress)
     report.losses = [loss.text for loss in losses]
@@ -51,12 +54,11 @@ async def _compare_path(job: VerifyOptions, path: Path, on_progress: OnProgress)
 
 
 async def _verify_files(
-    clocks: Clocks, job: VerifyOptions, cluster: ClusterReader, path: Path, on_progress: OnProgress
+    job: VerifyOptions, cluster: ClusterReader, path: Path, on_progress: OnProgress
 ) -> VerifyReport:
     async with temporary_home() as scratch:
-        defaults = partial(defaults_of, job.seeds, job.credentials)
-        origin = await inspect_files(str(path), files_of(path), job.selection, scratch, on_progress, defaults)
-        clocks.require_fit(origin)
+        replay = ReplayOptions(job.seeds, job.credentials, job.file_format, content_of)
+        origin = await inspect_files(str(path), files_of(path), job.selection, scratch, on_progress, replay)
         contents = origin.contents
         assert contents is not None
         TransferMeter(on_progress, "loading").add(0)

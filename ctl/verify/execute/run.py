@@ -19,6 +19,7 @@ from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source
 from ctl.sources.execute.losses import noting_losses
 from ctl.sources.execute.pauses import without_transactions
+from ctl.sources.plan.formats import FileFormat
 from ctl.sources.plan.origin import STALE, DataSource, is_keydb, is_stale
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
@@ -43,6 +44,7 @@ class VerifyOptions:
     timeout_s: float = 60.0
     pause_s: float | None = None
     ttl_tolerance_ms: int = 0
+    file_format: FileFormat | None = None
 
     def comparison(
         self, source: ServerReader, copy: ServerReader, caught_up: Callable[[], Awaitable[None]]

@@ -66,6 +66,7 @@ class TornTail(NamedTuple):
 class Replay:
     """One load of an AOF. `client` counts as the primary's. `progress` is called with the bytes read from
     all files so far. With `at_once`, no other task runs meanwhile. With `panics`, a failed command is fatal.
+    With `expires`, expiry times take effect as if a client had sent the commands.
     """
 
     def __init__(
@@ -82,6 +83,7 @@ class Replay:
         skip_modules: bool = False,
         panics: bool = False,
         relaxed: bool = False,
+        expires: bool = False,
     ) -> None:
         self._client = client
         self._dispatch = dispatch
@@ -98,6 +100,7 @@ class Replay:
         self._skip_modules = skip_modules
         self._panics = panics
         self._relaxed = relaxed
+        self._expires = expires
         self._complaints = 0
         self._slice_end_s = math.inf if at_once else 0.0
         self._delay = None if at_once else LoadDelay(context.config)
@@ -110,7 +113,7 @@ class Replay:
     async def load(self, paths: Iterable[str], cut_torn_tail: bool) -> None:
         """Loads the files in order, and cuts a torn tail off the last one if allowed. Raises AofError.
 
-        Expiry is off afterwards; the caller must set the policy again.
+        The caller must set the expiry policy again afterwards.
         """
         total_before = self._changes.total
         self._policy.expires = False
@@ -175,7 +178,7 @@ class Replay:
         if time.monotonic() > self._slice_end_s:
             await trio.lowlevel.checkpoint()
             self._slice_end_s = time.monotonic() + SLICE_S
-        self._policy.expires = False  # a role change may have turned it on
+        self._policy.expires = self._expires  # a role change may have set it
 
     async def run(self, path: str, batch: CommandBatch, end: int) -> None:
         """Runs the batch up to the file offset `end`. Raises AofError."""
@@ -186,7 +189,7 @@ class Replay:
                 count = 1
                 await self._delay.wait(count)
             await self.breathe()
-            self._policy.from_primary = True
+            self._policy.from_primary = not self._expires
             try:
                 at, failed = self._runner.run(batch.data, at, size, count)
             finally:

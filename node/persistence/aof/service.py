@@ -42,7 +42,7 @@ class Aof:
     files then have its only copy, so no rewrite starts.
     """
 
-    reload: Callable[[], None]  # DEBUG LOADAOF; it needs the whole node, so node.app.wire_aof sets it
+    reload: Callable[[bool], None]  # DEBUG LOADAOF; it needs the whole node, so node.app.wire_aof sets it
 
     def __init__(
         self,

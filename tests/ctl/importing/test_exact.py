@@ -90,7 +90,7 @@ def test_a_file_gives_the_same_data_each_time(target: Side, tmp_path: Path) -> N
         "",
     )
     for options in ((), ("--replace",)):
-        imported(file_of(tmp_path, *lines), target, *options)
+        imported(file_of(tmp_path, *lines), target, "--format", "aof", *options)
         assert [target.call("GET", key) for key in ("k", "balance")] == [b"v", b"100"]
 
 

@@ -289,25 +289,68 @@ def write_commands(path: Path, lines: Iterable[str]) -> str:
     return str(path)
 
 
-@pytest.mark.parametrize(
-    "line",
-    [
+EXPIRING_SCRIPT = "EVAL redis.call('EXPIRE',KEYS[1],0) 1 a"
+
+
+def test_a_pipe_file_gives_what_a_client_gets(start: Any, target: Side, ctl: Any, tmp_path: Path) -> None:
+    of_keys = (
         *(f"EXPIRE a 0 {condition}" for condition in ("NX", "XX", "GT", "LT")),
-        *("EXPIREAT a 1 NX", "HEXPIRE a 0 NX FIELDS 1 f", "HGETEX a EX 0 FIELDS 1 f"),
-        *("SET a 1 EXAT 1", "GETEX a PXAT 1", "MSETEX 2 b 1 a 1 PXAT 1", "RESTORE a 1 payload ABSTTL"),
+        *("EXPIREAT a 1 NX", "SET a 1 EXAT 1", "GETEX a PXAT 1", "MSETEX 1 a 1 PXAT 1", EXPIRING_SCRIPT),
+    )
+    of_fields = "HEXPIRE a 0 NX FIELDS 1 f", "HGETEX a EX 0 FIELDS 1 f", "HSETEX a PXAT 1 FIELDS 1 f 7"
+    cases = [("SET a 5", line, "INCR a") for line in of_keys]
+    cases += [("HSET a f 5 g 5", line, "HINCRBY a f 1") for line in of_fields]
+    lines = [line for number, case in enumerate(cases) for line in (*case, f"RENAME a {number}")]
+    source = start("redis-8/redis-server")
+    for line in lines:
+        source.execute_command(*line.split())
+    path = write_commands(tmp_path / "pipe.resp", lines)
+    ctl("import", path, "--addr", target.address, "--yes")
+    for original in (source.address, path):
+        ctl("verify", original, "--addr", target.address)
+
+
+@pytest.mark.parametrize(
+    ("name", "first", "expiry"),
+    [
+        ("a.aof", "PING", "PEXPIREAT a 1000"),
+        ("copy", "SELECT 0", "PEXPIREAT a 1000"),
+        ("a.aof", "SELECT 0", EXPIRING_SCRIPT),
     ],
 )
-def test_a_file_whose_expiry_cannot_be_replayed_is_refused(
-    line: str, target: Side, ctl: Any, tmp_path: Path
+def test_a_file_with_two_meanings_needs_its_format(
+    name: str, first: str, expiry: str, target: Side, ctl: Any, tmp_path: Path
 ) -> None:
-    path = write_commands(tmp_path / "pipe.resp", ["SET other 1", line, "DEL a"])
+    path = write_commands(tmp_path / name, (first, "SET a 5", expiry, "INCR a", "PERSIST a"))
     for verb, *options in (["import", "--yes"], ["import", "--dry-run"], ["verify"]):
-        assert "a time that has passed" in ctl(verb, path, "--addr", target.address, *options, status=1)
+        assert "--format" in ctl(verb, path, "--addr", target.address, *options, status=1)
     assert not target.data()
+    for file_format, value in (("aof", b"6"), ("pipe", b"1")):
+        ctl("import", path, "--addr", target.address, "--format", file_format, "--replace", "--yes")
+        assert target.call("GET", "a") == value
+    ctl("verify", path, "--addr", target.address, "--format", "pipe")
 
 
-@pytest.mark.parametrize(("name", "first"), [("a.aof", "PING"), ("copy", "SELECT 0")])
-def test_nothing_expires_in_an_aof(name: str, first: str, target: Side, ctl: Any, tmp_path: Path) -> None:
-    lines = (first, "SET a 1 PXAT 1000", "PEXPIREAT a 2000", "MSETEX 1 a 1 EXAT 3", "INCR a", "PERSIST a")
+def test_a_file_with_one_result_needs_no_format(target: Side, ctl: Any, tmp_path: Path) -> None:
+    lines = (
+        *("SELECT 0", "SET gone 1 PXAT 1000", "SET a 1 EX 1800", "XADD stream * f v"),
+        *("HSET hash f 1 g 2", "HEXPIRE hash 0 FIELDS 1 f", "HSETEX empty PXAT 1 FIELDS 1 f 1"),
+        *(f"SADD set m{number}" for number in range(600)),
+        *(f"VADD vectors VALUES 2 1 {number} m{number}" for number in range(50)),
+    )
+    ctl("import", write_commands(tmp_path / "copy", lines), "--addr", target.address, "--yes")
+    assert {key for _, key in target.data()} == {b"a", b"stream", b"hash", b"set", b"vectors"}
+
+
+@pytest.mark.parametrize("name", ["a.aof", "a.aof.bak"])
+def test_nothing_expires_in_an_aof(name: str, target: Side, ctl: Any, tmp_path: Path) -> None:
+    lines = (
+        "SELECT 0",
+        "SET a 1 PXAT 1000",
+        "PEXPIREAT a 2000",
+        "MSETEX 1 a 1 EXAT 3",
+        "INCR a",
+        "PERSIST a",
+    )
     ctl("import", write_commands(tmp_path / name, lines), "--addr", target.address, "--yes")
     assert target.call("GET", "a") == b"2"

@@ -106,12 +106,13 @@ def test_one_wrong_clock_hides_no_key_of_a_file(target: Side, ctl: Any, tmp_path
     assert "the clock of" in ctl("verify", str(path), "--addr", target.address, "--ignore-extra", status=1)
 
 
-def test_relative_ttls_in_a_file_need_the_time_of_the_cluster(target: Side, ctl: Any, tmp_path: Path) -> None:
+def test_relative_ttls_in_a_file_use_the_time_of_the_cluster(target: Side, ctl: Any, tmp_path: Path) -> None:
     (path := tmp_path / "pipe.resp").write_bytes(encode_command(["SET", "a", 1, "EX", 1800]))
     for node in target.nodes:
         node.call("DEBUG", "CLOCK-OFFSET", 3_600_000)
-    for verb, *options in (["import", "--yes"], ["import", "--dry-run"], ["verify"]):
-        assert "this machine's clock" in ctl(verb, str(path), "--addr", target.address, *options, status=1)
+    assert "missing" in ctl("verify", str(path), "--addr", target.address, status=1)
+    ctl("import", str(path), "--addr", target.address, "--yes")
+    assert 1500 < target.call("TTL", "a") <= 1801
 
 
 def test_import_mode_ends_although_its_reply_was_lost(

@@ -62,11 +62,19 @@ class ReplayNode:
         self._log = cluster.log_path(node)
 
     async def replay(
-        self, title: str, aof: Path, defaults: Mapping[str, str], base: Path | None = None
+        self,
+        title: str,
+        aof: Path,
+        defaults: Mapping[str, str],
+        base: Path | None = None,
+        *,
+        at_ms: int | None = None,
+        expires: bool = False,
     ) -> ReplayResult:
         """Runs the commands of `aof` on the RDB file `base`. Raises CtlError, OSError.
 
-        It consumes `aof`. `defaults` are the directives that the commands rely on.
+        It consumes `aof`. `defaults` are the directives that the commands rely on. With `at_ms`, they all
+        run at that time. If it also `expires` keys, a time that has passed by then deletes at once.
         """
         aof = Path(shutil.move(aof, max(self._directory.glob("*/*.incr.aof"))))
         link = max(self._directory.glob("*/*.base.rdb"))
@@ -75,10 +83,13 @@ class ReplayNode:
             link.touch()
         else:
             link.symlink_to(base.absolute())
+        load = ("LOADAOF",) if at_ms is None else ("LOADAOF-AT", at_ms, int(expires))
         try:
             await self._configure(title, defaults)
+            if at_ms is not None:
+                await self._fleet.call(self._address, "DEBUG", "SET-ACTIVE-EXPIRE", 0)
             async with _within_memory(title):
-                await self._fleet.call(self._address, "DEBUG", "LOADAOF")
+                await self._fleet.call(self._address, "DEBUG", *load)
                 await self._fleet.call(self._address, "SAVE")
             info = await self._fleet.call(self._address, "INFO", "stats")
         except (ReplyError, LinkError) as error:
