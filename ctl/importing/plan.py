@@ -7,10 +7,11 @@ from typing import Literal, NamedTuple
 
 from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
+from ctl.plan.engines import is_since
 from ctl.plan.findings.finding import count
 from ctl.plan.optional_types import left_out
 from ctl.plan.steps import PlanError
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, server_name
 from ctl.sources.plan.origin import (
     STALE,
     DataSource,
@@ -18,6 +19,7 @@ from ctl.sources.plan.origin import (
     has_freed_database,
     has_reset_statistics,
     has_skipped_writes,
+    may_have_hidden_flush,
 )
 from gossip.slots import SlotSet
 
@@ -29,7 +31,8 @@ DECIDE = (
     "--leftovers keep if the source has lost them, or --leftovers remove if they were deleted on purpose."
 )
 _REPLICATING = "replicaof", "slaveof"
-# MULTI and EXEC are ignored: a transaction's commands run one by one, since their keys may be on any node.
+_VADD = "vadd", "VADD"  # INFO has it as its module spells it
+_HAS_VECTOR_SETS = "redis", (8, 0)
 
 
 class History(NamedTuple):
@@ -77,6 +80,19 @@ class History(NamedTuple):
             or (self.is_replica and has_skipped_writes(before, now))
         )
 
+    @property
+    def hides_vectors(self) -> bool:
+        """Redis does not propagate a VADD that replaces a vector."""
+        return is_since(server_name(self.counters), _HAS_VECTOR_SETS)
+
+    def may_have_run_vadd(self, old: History) -> bool:
+        has_added = calls_in(self.counters, _VADD) != calls_in(old.counters, _VADD)
+        return has_added or self.run_id != old.run_id or has_reset_statistics(old.counters, self.counters)
+
+    def before_flush(self) -> History:
+        """Compared with the result, the source has been flushed, even if it has not counted that."""
+        return self._replace(flushes=-1)
+
 
 def lost_data(before: Sequence[History], now: Sequence[History], running: Collection[str] = ()) -> str | None:
     """How the source has evidently lost data; None if nothing shows that.
@@ -113,6 +129,13 @@ def possible_loss(before: Sequence[History], now: Sequence[History]) -> str | No
         if (new.migrates, new.setslots) != (old.migrates, old.setslots):
             return f"{new.node} has run MIGRATE or CLUSTER SETSLOT, which can lose keys"
     return next((f"{old.node} no longer has slots" for old in earlier.values()), None)
+
+
+def hidden_flush(before: Sequence[History], now: Sequence[History]) -> str | None:
+    """Stricter than `possible_loss`, which accepts a few freed objects."""
+    earlier = {old.run_id: old.counters for old in before}
+    nodes = (new.node for new in now if may_have_hidden_flush(earlier.get(new.run_id, {}), new.counters))
+    return next((f"{node} may have had a flush that it did not count" for node in nodes), None)
 
 
 def moved_slots(before: Sequence[History], now: Sequence[History]) -> SlotSet:

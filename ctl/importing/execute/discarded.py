@@ -18,7 +18,7 @@ import trio
 from ctl.backup.execute.files import write_error
 from ctl.backup.execute.restore.load import BATCH_KEYS, restore_command
 from ctl.execute.gather import refused
-from ctl.importing.execute.run import entries_of, reads_of
+from ctl.importing.execute.run import entries_of, knows_deadlines, reads_of
 from ctl.importing.execute.target import LiveTarget
 from ctl.sources.execute.clocks import Shift
 from node.resp.client import ReplyError, encode_command
@@ -73,17 +73,16 @@ async def save_keys(target: LiveTarget, keys: Mapping[int, set[bytes]], folder: 
             await file.flush()
             await trio.to_thread.run_sync(os.fsync, descriptor)
     except OSError as error:
-        raise write_error(
-            f"cannot save discarded writes in {folder}", error, "The cluster has them."
-        ) from error
+        raise write_error(f"cannot save old values in {folder}", error, "The cluster has them.") from error
     return path
 
 
 async def _restore_commands(target: LiveTarget, db: int, keys: list[bytes]) -> bytes:
     slots = [target.slot_of(db, key) for key in keys for _ in range(2)]
-    replies = await target.run(db, slots, reads_of(keys, absolute=True))
+    absolute = await knows_deadlines(await target.fleet.client(target.owner(0)))
+    replies = await target.run(db, slots, reads_of(keys, absolute=absolute))
     try:
-        entries = entries_of(keys, replies, db, Shift(0, 0), absolute=True)
+        entries = entries_of(keys, replies, db, Shift(0, target.clock_offset_ms), absolute=absolute)
     except ReplyError as error:
-        raise refused(target.owner(slots[0]), "to let ctl save discarded writes", error) from error
+        raise refused(target.owner(slots[0]), "to let ctl save old values", error) from error
     return b"".join(encode_command(restore_command(each, replace=True)) for each in entries)

@@ -51,7 +51,7 @@ from ctl.importing.execute.run import (
     reads_of,
 )
 from ctl.importing.execute.source import RETRY_S, LiveSource
-from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError
+from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError, SourceLostDataError
 from ctl.importing.plan import History
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Address, parse_info
@@ -425,7 +425,11 @@ class SourceFollower(Follower):
             data = b"".join(pieces)
             self._pass_observations()
             self._applier.recent.offset = self._applied + len(data)
-            await self._applier.feed(data, is_late=trio.current_time() - self._unapplied_since > LATE_S)
+            try:
+                await self._applier.feed(data, is_late=trio.current_time() - self._unapplied_since > LATE_S)
+            except SourceLostDataError:
+                self.history = self.history.before_flush()
+                raise
             self._applied += len(data)
             self._pass_observations()
 

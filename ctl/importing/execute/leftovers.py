@@ -1,8 +1,8 @@
 """Finds *leftovers*: imported keys and definitions that the cluster still has, and the source no longer.
 
 If clients deleted them, keeping them revives them. If the source lost them, removing them destroys the only
-copy. So a new copy removes them only if the source's counters rule out a loss. In any doubt the import stops
-before it overwrites a key, and the operator decides with --leftovers.
+copy. So a new copy removes them only if the source's counters show no sign of a loss, and saves the keys in a
+file first. Otherwise the import stops before it overwrites a key, and the operator decides with --leftovers.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from ctl.execute.fleet import Fleet
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
-from ctl.importing.plan import DECIDE, moved_slots
+from ctl.importing.plan import DECIDE, hidden_flush, moved_slots
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import DataSource
 from ctl.text import count, name_of
@@ -33,12 +33,13 @@ _SUBJECTS = {
 
 
 async def check_leftovers(order: ImportOptions, source: LiveSource, journal: ImportJournal) -> None:
-    """Raises CtlError if there are leftovers, unless the source has certainly lost nothing."""
+    """Raises CtlError if there are leftovers, and a sign that the source has lost them."""
     doubt = (
         "there has been a cut-over" if journal.is_finished else await source.doubt_since(journal.histories())
     )
     moved = SlotSet() if doubt else moved_slots(journal.histories(), await source.look())
-    if not (doubt or moved):
+    any_doubt = doubt or hidden_flush(journal.histories(), await source.look())  # no file saves definitions
+    if not (any_doubt or moved):
         return
     leftovers: list[bytes] = []
     async with Fleet(order.credentials) as fleet:
@@ -49,8 +50,8 @@ async def check_leftovers(order: ImportOptions, source: LiveSource, journal: Imp
             leftovers += at_risk - await _existing(reader, db, at_risk)
     if leftovers:
         what = f"{count(len(leftovers), 'imported key')}, such as {name_of(min(leftovers))!r}"
-    elif doubt and (definitions := await leftover_definitions(order, source.origin, journal.definitions)):
-        first = max(definitions)
+    elif any_doubt and (definitions := await leftover_definitions(order, source.origin, journal.definitions)):
+        first, doubt = max(definitions), any_doubt
         example = f"the {_SUBJECTS[first[0]]} {name_of(first[-1])!r}"
         what = f"{count(len(definitions), 'imported definition')}, such as {example}"
     else:

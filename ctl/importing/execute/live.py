@@ -55,7 +55,7 @@ from ctl.importing.execute.source import LiveSource, find_source
 from ctl.importing.execute.target import CLIENT_NAME, LiveLoader, LiveTarget, ResyncError, SourceLostDataError
 from ctl.importing.execute.users import copy_users, remove_deleted_users
 from ctl.importing.execute.verifier import SyncVerifier
-from ctl.importing.plan import RESUME, History
+from ctl.importing.plan import RESUME, History, Leftovers
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
@@ -236,6 +236,7 @@ class SyncSession:
         self._followers: list[Follower] = []
         self._loaded_at: float | None = None
         self._recorded: list[History] = []
+        self._revived: dict[int, set[bytes]] = {}
         self._background = trio.CancelScope(shield=True)
 
     @property
@@ -311,6 +312,7 @@ class SyncSession:
             followers=self._followers,
             into=destination,
             clocks=self._clocks,
+            first_histories=histories,
             catch_up=self._catch_up,
             require_unchanged=self._require_unchanged,
             is_ending=lambda: self.is_ending,
@@ -386,7 +388,8 @@ class SyncSession:
             await follower.is_ready.wait()
         if not self._job.has_copied:
             await self._source.require_keys_of(self._job.first_histories)
-        old, definitions = await self._old_copy()
+        choice = None if self._job.has_copied else self._order.leftovers  # it was made for what had happened
+        old, definitions = await self._old_copy(choice)
         self._into.functions.take_over(definitions)
         self._journal.begin(old, self._target.own_keys, definitions)
         self._record_histories()
@@ -394,7 +397,13 @@ class SyncSession:
         self._job.has_copied = True
         existing, meter = self._order.into.existing, self._meter
         loader = LiveLoader(
-            self._target, self._journal, existing, self._outcome, old, on_written=lambda _, n: meter.add(0, n)
+            self._target,
+            self._journal,
+            existing,
+            self._outcome,
+            old,
+            on_written=lambda _, n: meter.add(0, n),
+            before_removal=None if choice else self._save_leftovers,
         )
         await loader.run(
             partial(concurrently, [partial(each.load, loader, meter) for each in self._followers])
@@ -408,7 +417,7 @@ class SyncSession:
                 f"such as {name_of(min(own[0]))!r}."
             )
 
-    async def _old_copy(self) -> tuple[dict[int, set[bytes]], set[Removal]]:
+    async def _old_copy(self, choice: Leftovers | None) -> tuple[dict[int, set[bytes]], set[Removal]]:
         """The keys and definitions that the new copy replaces. All others are the cluster's own.
 
         Leftover definitions are removed, since their names could be in its way.
@@ -416,12 +425,11 @@ class SyncSession:
         target, job, definitions = self._target, self._job, self._journal.definitions
         await target.find_own_keys()
         old = {db: target.own_keys[db] & keys for db, keys in self._journal.keys.items()}
-        choice = None if job.has_copied else job.order.leftovers  # it was made for what had happened by then
         if self._journal.is_finished and job.order.into.existing != "replace":
             choice = "keep"  # since the cut-over they are the cluster's
         follows_source = choice == "remove" or not self._journal.is_finished
         may_have_revived = follows_source and self._journal.may_have_lost_deletions()
-        revived = {
+        self._revived = revived = {
             db: found
             for db, keys in target.own_keys.items()
             if may_have_revived and (found := self._journal.deleted_among(db, keys))
@@ -443,11 +451,18 @@ class SyncSession:
 
     async def _save_revived(self, keys: dict[int, set[bytes]]) -> None:
         """Nothing tells a lost deletion from a key that a client has created under the same name."""
+        why = "probably in a restart or a failover of the cluster"
+        await self._save(keys, f"that the import had deleted came back, {why}. It follows the source")
+
+    async def _save_leftovers(self, leftovers: dict[int, set[bytes]]) -> None:
+        """No counter proves that the source's clients have deleted them."""
+        unsaved = {db: keys.difference(self._revived.get(db, ())) for db, keys in leftovers.items()}
+        if any(unsaved.values()):
+            await self._save(unsaved, "of the earlier copy left the source. The cluster follows it")
+
+    async def _save(self, keys: dict[int, set[bytes]], event: str) -> None:
         path = await save_keys(self._target, keys, self._journal.path.parent)
-        text = (
-            f"{count(sum(map(len, keys.values())), 'key')} that the import had deleted came back, probably "
-            f"in a restart or a failover of the cluster. It follows the source; the old values are in {path}"
-        )
+        text = f"{count(sum(map(len, keys.values())), 'key')} {event}; the old values are in {path}"
         self._job.on_notice(text)
         self._outcome.lasting_notes.append(f"{text}.")
 
@@ -533,6 +548,7 @@ class SyncSession:
                     await self._catch_up()
                     if self._outcome.is_complete:
                         draining.deadline = math.inf
+                        await verifier.recopy_vector_sets()
                         await (verifier.verify_at_rest if self._order.scans else verifier.verify_unstreamed)()
                     await self._require_unchanged()
                     verifier.require_no_flush()
@@ -576,6 +592,7 @@ class SyncSession:
                 if self._script_calls and (self._order.scans or self._target.has_transactions):
                     now = await script_calls(self._control, self.origin.nodes)
                     require_no_scripts(self._script_calls, now)
+                await self._verifier.recopy_vector_sets()
                 differences = await settle()
                 if differences or not self._outcome.is_complete:
                     await writes.take_back()

@@ -29,6 +29,7 @@ from ctl.importing.execute.run import copy_by_scan, dumped
 from ctl.importing.execute.target import ResyncError, SourceLostDataError
 from ctl.importing.plan import History, lost_data
 from ctl.snapshot import Address
+from ctl.sources.execute.flushes import FlushWatch
 from ctl.sources.plan.origin import has_freed_database
 from node.resp.client import Client, LinkError, Reply, ReplyError, encode_command
 
@@ -83,6 +84,8 @@ class NotifiedFollower(Follower):
         self._stale: dict[int, set[bytes]] = defaultdict(set)
         self._wanted = self._answered = self._settled = 0
         self._is_wanted = trio.Event()
+        self._flushes = FlushWatch(self._fleet, self.node)
+        self.push_async_callback(self._flushes.aclose)
 
     @property
     def behind(self) -> int:
@@ -122,12 +125,15 @@ class NotifiedFollower(Follower):
         with link_errors(self.node, ""):
             client = await _subscribe(self._fleet, self._subscribed_at)
         self.push_async_callback(client.aclose)
+        await self._require_no_flush()
         self.is_ready.set()
 
         async def ping() -> None:
             while True:
                 self._is_wanted = trio.Event()
-                await client.send([encode_command(["PING", self._wanted])], self._order.timeout_s)
+                wanted = self._wanted
+                await self._require_no_flush()
+                await client.send([encode_command(["PING", wanted])], self._order.timeout_s)
                 with trio.move_on_after(PING_EVERY_S):
                     await self._is_wanted.wait()
 
@@ -190,4 +196,14 @@ class NotifiedFollower(Follower):
         await self._store(goal, keys, entries)
 
     async def _check_history(self) -> None:
+        await self._require_no_flush()
         self.observe(await self._source.history_of(self.node), trio.current_time())
+
+    async def _require_no_flush(self) -> None:
+        """A flush that is only possible is left to the last verification, which finds the extra keys."""
+        if await self._flushes.poll(self.history.counters) != "yes":
+            return
+        if self.history.is_replica:
+            raise ResyncError(f"{self.node} has been flushed or had a full sync")
+        self.history = self.history.before_flush()
+        raise SourceLostDataError(f"{self.node} has been flushed")

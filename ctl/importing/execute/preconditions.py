@@ -104,8 +104,11 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             snapshot, origin, order.into.existing, databases, order.mode, table,
             resumes=resumes, leftovers=order.leftovers, keeps_expired=keeps_expired,
         )  # fmt: skip
+        saving = _READING if resumes and order.leftovers is None else ()
         for node in primaries:
-            await require_commands(fleet, node, _NEEDED_AT_TARGET[order.mode], "import", _HINTS)
+            await require_commands(
+                fleet, node, [*dict.fromkeys((*_NEEDED_AT_TARGET[order.mode], *saving))], "import", _HINTS
+            )
         await require_writes(fleet, snapshot)
         risks = await _check_source(source, order, origin)
         if order.follows:

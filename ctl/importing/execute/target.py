@@ -39,11 +39,11 @@ from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
+from ctl.sources.execute.flushes import FlushWatch
 from ctl.sources.plan.origin import (
     FLUSHES,
     OF_SOME_DATABASES,
     calls_in,
-    has_freed_database,
     has_reset_statistics,
 )
 from node.formats.rdb.search_commands import was_done_before
@@ -97,6 +97,7 @@ class LiveTarget(SlotRouter):
         self.clock_offset_ms = 0
         self._selection = selection
         self._infos: dict[Address, Mapping[str, str]] = {}
+        self._flushes = {node: FlushWatch(fleet, node) for node in self.primaries}
         self._hold_lock = hold_lock
         self._run_ids = {view.address: view.info.get("run_id") for view in snapshot.views}
         self._clients: dict[tuple[Address, int], Client] = {}
@@ -135,6 +136,8 @@ class LiveTarget(SlotRouter):
         """Lets keys expire again. Returns the nodes on which that failed."""
         for client in self._clients.values():
             await client.aclose()
+        for watch in self._flushes.values():
+            await watch.aclose()
         return await self.marks.end_mode(self.fleet.credentials, self._turned_on)
 
     async def ping(self) -> None:
@@ -168,7 +171,8 @@ class LiveTarget(SlotRouter):
                 has_shrunk = any(2 * has.get(db, 0) < had.get(db, 0) for db in selected)
                 if has_shrunk or not selected or called - OF_SOME_DATABASES:
                     raise ResyncError(f"the cluster was flushed on {answer.node}")
-            if called or has_reset_statistics(before, now) or has_freed_database(before, now):
+            flushed = await self._flushes[answer.node].poll(now)
+            if called or has_reset_statistics(before, now) or flushed != "no":
                 self.flushed_node = answer.node
 
     async def _client(self, node: Address, db: int) -> Client:
@@ -286,7 +290,8 @@ class LiveLoader(KeyLoader):
     """Replaces an old copy of keys by a new one, and records them in the journal before it writes them.
 
     `old` has, by database, the keys of the old copy. Each is overwritten in place. Those that the new copy
-    lacks are deleted only once all of it has arrived. `existing` applies to the cluster's own keys.
+    lacks are deleted only once all of it has arrived, and `before_removal` has had them.
+    `existing` applies to the cluster's own keys.
     A client may create one at any time, so a key that is not in the journal is written only if it is absent.
     """
 
@@ -301,6 +306,7 @@ class LiveLoader(KeyLoader):
         old: Mapping[int, set[bytes]],
         *,
         on_written: Callable[[int, int], None] = lambda _bytes, _keys: None,
+        before_removal: Callable[[dict[int, set[bytes]]], Awaitable[None]] | None = None,
     ) -> None:
         super().__init__(target, "replace", outcome, on_written)
         self.keeps_expired, self.clock_offset_ms = target.keeps_expired, target.clock_offset_ms
@@ -309,10 +315,13 @@ class LiveLoader(KeyLoader):
         self._with_field_ttls = target.with_field_ttls
         self._old = defaultdict(set, old)
         self._journal = journal
+        self._before_removal = before_removal
         self._replaces_own = existing == "replace"
 
     async def run(self, fill: Callable[[], Awaitable[None]]) -> None:
         await super().run(fill)
+        if self._before_removal is not None:
+            await self._before_removal(self._old)
         for db, keys in self._old.items():
             await delete_keys(self.routes, db, list(keys))
             self._journal.forget_keys(db, keys)

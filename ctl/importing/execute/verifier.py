@@ -9,19 +9,23 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 from ctl.backup.plan.backup import TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import concurrently
+from ctl.execute.scan import Scan
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.follower import Follower
 from ctl.importing.execute.leftovers import leftover_definitions
 from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
-from ctl.importing.execute.target import ResyncError
+from ctl.importing.execute.target import SCAN_KEYS, ResyncError
+from ctl.importing.plan import History
 from ctl.sources.execute.clocks import Clocks
 from ctl.sources.execute.defaults import check_defaults
+from ctl.sources.plan.origin import databases_to_scan
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.run import COMPARISONS_MAX, VerifyOptions, comparing
@@ -43,6 +47,7 @@ class SyncVerifier:
     followers: Sequence[Follower]
     into: ApplyContext
     clocks: Clocks
+    first_histories: Sequence[History]
     catch_up: Callable[[], Awaitable[None]]
     require_unchanged: Callable[[], Awaitable[None]]
     is_ending: Callable[[], bool]
@@ -120,6 +125,22 @@ class SyncVerifier:
             if follower.last_written is not None:
                 raise _still_written(follower.last_written)
 
+    async def recopy_vector_sets(self) -> None:
+        """Copies those that may have changed outside the stream. Also raises LinkError, ReplyError."""
+        if self.order.scans or not any(each.hides_vectors for each in self.first_histories):
+            return
+        histories = await self.source.look()
+        for follower, first, now in zip(self.followers, self.first_histories, histories, strict=True):
+            if not now.may_have_run_vadd(first):
+                continue
+            for db in databases_to_scan(now.counters):
+                if self.into.databases.goal(db) is not None:
+                    call = partial(self.source.fleet.call, follower.node, db=db)
+                    async for keys in Scan(call, SCAN_KEYS, ("TYPE", "vectorset")):
+                        for key in keys:
+                            follower.mark_stale(db, key)
+            await follower.next_pass()
+
     async def verify_unstreamed(self) -> None:
         """Compares what a stream does not vouch for: the search definitions of a Shoal cluster, libraries
         that only some shards may have changed, and the keys if commands may have depended on defaults that
@@ -144,6 +165,8 @@ class SyncVerifier:
                 await comparison.compare_definitions()
         if differences := _differences(comparison.report):
             raise CtlError(_differs(differences), "`ctl cluster verify` lists all differences.")
+        if comparison.report.undecided:
+            raise _still_written(comparison.report.undecided[0].name)
 
     async def try_notifications(self) -> None:
         """Verifies while the source still serves, so that missing notifications show before clients stop."""

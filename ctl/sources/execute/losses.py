@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from functools import partial
 from typing import NamedTuple
 
-from ctl.execute.call import call_each
-from ctl.execute.fleet import Fleet
-from ctl.snapshot import Address, parse_info
+from ctl.execute.fleet import Fleet, concurrently
+from ctl.snapshot import Address
+from ctl.sources.execute.flushes import NO_TRACKING, Flushed, FlushWatch, read_info
 from ctl.sources.plan.origin import (
     FLUSHES,
     OF_SOME_DATABASES,
     calls_in,
-    has_freed_database,
     has_reset_statistics,
     has_skipped_writes,
     is_stale,
@@ -34,9 +34,21 @@ class PossibleLoss(NamedTuple):
 @asynccontextmanager
 async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator[list[PossibleLoss]]:
     """When the block has ended, the list says which nodes may have lost keys in it."""
-    before, losses = await _infos(fleet, nodes), list[PossibleLoss]()
-    yield losses
-    for node, now in (await _infos(fleet, nodes)).items():
+    losses: list[PossibleLoss] = []
+    infos: dict[Address, Mapping[str, str]] = {node: {} for node in nodes}
+    flushed: dict[Address, Flushed] = {}
+
+    async def look(node: Address, watch: FlushWatch) -> None:
+        infos[node] = await read_info(fleet, node)
+        flushed[node] = await watch.poll(infos[node])
+
+    async with AsyncExitStack() as stack:
+        watches = {node: await stack.enter_async_context(aclosing(FlushWatch(fleet, node))) for node in nodes}
+        await concurrently(partial(look, *each) for each in watches.items())
+        before = dict(infos)
+        yield losses
+        await concurrently(partial(look, *each) for each in watches.items())
+    for node, now in infos.items():
         if not before[node]:  # it was down already
             continue
         if now.get("run_id") != before[node].get("run_id"):
@@ -53,8 +65,8 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
         if has_reset_statistics(before[node], now):
             text = f"{node} has received CONFIG RESETSTAT meanwhile, which can hide a flush"
             losses.append(PossibleLoss(text, is_of_all=False, is_hidden=True))
-        if has_freed_database(before[node], now):
-            text = f"{node} has freed most of a database meanwhile, as in a flush"
+        if flushed[node] != "no":
+            text = f"{node} {'has been flushed meanwhile' if flushed[node] == 'yes' else NO_TRACKING}"
             losses.append(PossibleLoss(text, is_of_all=False, is_hidden=True))
 
 
@@ -74,10 +86,3 @@ def _has_left_history(before: Mapping[str, str], now: Mapping[str, str]) -> bool
         return bool(former_id.strip("0")) and former_id != before.get("master_replid2")
     continued = now.get("master_replid"), now.get("master_replid2")
     return before.get("master_replid") not in continued
-
-
-async def _infos(fleet: Fleet, nodes: Sequence[Address]) -> dict[Address, Mapping[str, str]]:
-    return {
-        each.node: parse_info(each.reply.decode(errors="replace")) if isinstance(each.reply, bytes) else {}
-        for each in await call_each(fleet, nodes, ("INFO", "all"))
-    }

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -11,8 +13,10 @@ from typing import Any
 import pytest
 
 from ctl.backup.execute.restore.load import KeyLoader
-from ctl.importing.execute import notifications
+from ctl.importing.execute import live, notifications
+from ctl.sources.plan import origin
 from ctl.sources.plan.origin import counters_in, has_freed_database
+from ctl.verify.execute import comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, started
 from node.resp.client import encode_command
 from programs import program
@@ -230,3 +234,135 @@ def test_freed_values_that_outnumber_a_smaller_database_are_no_flush() -> None:
     now = before | {"lazyfreed_objects": "1000"}
     assert not has_freed_database(before, now)
     assert has_freed_database(before, now | {"db1": "keys=1,expires=0"})
+
+
+@pytest.fixture
+def small_redis(monkeypatch: pytest.MonkeyPatch) -> Iterator[Side]:
+    """It has the key `a`. Whether Redis counts a short flush is a race, so ctl is shown none."""
+    for module in ("sources.execute.losses", "importing.execute.source", "importing.execute.target"):
+        monkeypatch.setattr(f"ctl.{module}.FLUSHES", origin.FLUSHES - {"flushall"})
+    config = {**SYNC_AT_ONCE, "notify-keyspace-events": "EA"}
+    with started(testing.Node(config=config, server=program("redis-8/redis-server"))) as side:
+        run(side, "SET a 1")
+        yield side
+
+
+def flush_and_refill(side: Side) -> None:
+    run(side, "MULTI", "FLUSHALL ASYNC", "MSET {k}b 1 {k}c 1", "EXEC")
+
+
+@pytest.mark.parametrize("tracking", ["works", "is denied", "breaks"])
+def test_a_scan_notices_the_flush_of_a_small_database_that_refills(
+    tracking: str, small_redis: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def event() -> None:
+        if tracking == "breaks":
+            run(small_redis, "CLIENT KILL TYPE pubsub")
+        flush_and_refill(small_redis)
+
+    if tracking == "is denied":
+        run(small_redis, "ACL SETUSER default -client|tracking")
+    after_the_copy(monkeypatch, event)
+    said = ctl("import", small_redis.address, "--addr", target.address, "--scan", "--yes", status=1)
+    assert ("has been flushed" if tracking == "works" else "CLIENT TRACKING") in said
+
+
+def test_deleting_a_large_value_is_no_flush(
+    small_redis: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(small_redis, "DEL a", f"SADD a {' '.join(f'm{number}' for number in range(1000))}")
+    after_the_copy(monkeypatch, lambda: run(small_redis, "UNLINK a"))
+    ctl("import", small_redis.address, "--addr", target.address, "--scan", "--yes")
+
+
+def test_an_uncounted_flush_of_a_cluster_that_was_empty_is_noticed(
+    small_redis: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with started(testing.Cluster(shards=1, replicas=0, server=program("redis-8/redis-server"))) as cluster:
+        after_the_copy(monkeypatch, lambda: run(cluster, "FLUSHALL"))
+        assert "flushed" in ctl("import", small_redis.address, "--addr", cluster.address, "--yes", status=1)
+
+
+@pytest.mark.parametrize("options", [(), ("--scan",)])
+def test_a_resume_remembers_an_uncounted_flush(
+    options: tuple[str, ...], small_redis: Side, target: Side, ctl: Any, tmp_path: Path
+) -> None:
+    command = ("import", small_redis.address, "--addr", target.address, "--cutover", "--yes", *options)
+    with pytest.MonkeyPatch.context() as patch:
+        before_the_pause(patch, lambda: flush_and_refill(small_redis))
+        assert "the only copy" in ctl(*command, status=1, XDG_STATE_HOME=str(tmp_path))
+    assert "the only copy" in ctl(*command, "--replace", status=1, XDG_STATE_HOME=str(tmp_path))
+    assert target.call("GET", "a") == b"1"
+
+
+def before_the_pause(monkeypatch: pytest.MonkeyPatch, event: Callable[[], object]) -> None:
+    close = live.SyncSession._close_source
+
+    async def later(*arguments: Any) -> Any:
+        event()
+        return await close(*arguments)
+
+    monkeypatch.setattr(live.SyncSession, "_close_source", later)
+
+
+def test_leftovers_are_saved_before_they_are_removed(
+    small_redis: Side, target: Side, ctl: Any, tmp_path: Path
+) -> None:
+    with Import(small_redis.address, target, "--live") as job:
+        job.catch_up(small_redis)
+        job.stop()
+    flush_and_refill(small_redis)
+    options = ("--addr", target.address, "--replace", "--yes")
+    said = ctl("import", small_redis.address, "--cutover", *options, XDG_STATE_HOME=str(tmp_path))
+    [saved] = tmp_path.glob("shoal/*.resp")
+    assert saved.name in said
+    assert target.call("GET", "a") is None
+    ctl("import", str(saved), *options)
+    assert target.call("GET", "a") == b"1"
+
+
+@pytest.mark.parametrize("mode", ["--live", "--cutover"])
+def test_a_vector_that_redis_replaces_without_propagation_arrives(
+    mode: str, small_redis: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def replace() -> None:
+        run(small_redis, "VADD v VALUES 2 0 1 member")
+
+    run(small_redis, "VADD v VALUES 2 1 0 member")
+    if mode == "--cutover":
+        before_the_pause(monkeypatch, replace)
+        ctl("import", small_redis.address, "--addr", target.address, mode, "--yes")
+    else:
+        with Import(small_redis.address, target, mode) as job:
+            job.catch_up(small_redis)
+            replace()
+            job.stop()
+    ctl("verify", small_redis.address, "--addr", target.address)
+
+
+def test_a_busy_replica_before_redis_7_cannot_rule_out_a_full_sync() -> None:
+    before = {"redis_version": "6.2.14", "role": "slave", "repl_backlog_histlen": "100"}
+    assert origin.hides_flushes(before)
+    assert not origin.may_have_hidden_flush(before, before | {"master_repl_offset": "100"})
+    assert origin.may_have_hidden_flush(before, before | {"master_repl_offset": "101"})
+
+
+def test_a_key_that_keeps_changing_hides_no_flush_from_a_live_import(
+    source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    follow, read = live.SyncSession._follow_until_stopped, comparison.read_states
+
+    async def flushed_and_stopped(*arguments: Any) -> None:
+        run(target, "SELECT 1", "MULTI", "FLUSHDB", "SET count 0", "EXEC", "SELECT 0")
+        os.kill(os.getpid(), signal.SIGINT)
+        await follow(*arguments)
+
+    async def after_a_write(*arguments: Any) -> Any:
+        run(source, "INCR count")
+        return await read(*arguments)
+
+    run(source, "SET count 1000")
+    monkeypatch.setattr(live.SyncSession, "_follow_until_stopped", flushed_and_stopped)
+    monkeypatch.setattr(comparison, "read_states", after_a_write)
+    options = ("--addr", target.address, "--live", "--db", "0:1", "--yes")
+    assert "not verified" in ctl("import", source.address, *options, status=1)
