@@ -31,7 +31,6 @@ DECIDE = (
     "--leftovers keep if the source has lost them, or --leftovers remove if they were deleted on purpose."
 )
 _REPLICATING = "replicaof", "slaveof"
-_VADD = "vadd", "VADD"  # INFO has it as its module spells it
 _HAS_VECTOR_SETS = "redis", (8, 0)
 
 
@@ -86,7 +85,7 @@ class History(NamedTuple):
         return is_since(server_name(self.counters), _HAS_VECTOR_SETS)
 
     def may_have_run_vadd(self, old: History) -> bool:
-        has_added = calls_in(self.counters, _VADD) != calls_in(old.counters, _VADD)
+        has_added = calls_in(self.counters, ["vadd"]) != calls_in(old.counters, ["vadd"])
         return has_added or self.run_id != old.run_id or has_reset_statistics(old.counters, self.counters)
 
     def before_flush(self) -> History:

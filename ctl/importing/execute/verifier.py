@@ -6,6 +6,7 @@ The end of an import by replication compares only what the stream does not vouch
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -25,7 +26,7 @@ from ctl.importing.execute.target import SCAN_KEYS, ResyncError
 from ctl.importing.plan import History
 from ctl.sources.execute.clocks import Clocks
 from ctl.sources.execute.defaults import check_defaults
-from ctl.sources.plan.origin import databases_to_scan
+from ctl.sources.plan.origin import calls_in, databases_to_scan
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.run import COMPARISONS_MAX, VerifyOptions, comparing
@@ -119,11 +120,23 @@ class SyncVerifier:
         notified = [each for each in self.followers if isinstance(each, NotifiedFollower)]
         for follower in notified:
             follower.last_written = None
+        before = await self._write_calls()
         await self.verify(self.settle)
         await self.catch_up()
         for follower in notified:
             if follower.last_written is not None:
-                raise _still_written(follower.last_written)
+                raise _still_written(f"to {name_of(follower.last_written)!r}")
+        if called := await self._write_calls() - before:
+            raise _still_written(f"with {min(called).upper()}")
+
+    async def _write_calls(self) -> Counter[str]:
+        """They show the writes that send no notification. With a filter, other keys may still be written."""
+        calls, selection = Counter[str](), self.order.selection
+        if not (selection.databases or selection.filters_keys):
+            names = [name.decode() for name, info in self.into.table.items() if b"write" in info.flags]
+            for history in await self.source.look():
+                calls.update({name: calls_in(history.counters, [name]) for name in names})
+        return calls
 
     async def recopy_vector_sets(self) -> None:
         """Copies those that may have changed outside the stream. Also raises LinkError, ReplyError."""
@@ -166,7 +179,7 @@ class SyncVerifier:
         if differences := _differences(comparison.report):
             raise CtlError(_differs(differences), "`ctl cluster verify` lists all differences.")
         if comparison.report.undecided:
-            raise _still_written(comparison.report.undecided[0].name)
+            raise _still_written(f"to {name_of(comparison.report.undecided[0].name)!r}")
 
     async def try_notifications(self) -> None:
         """Verifies while the source still serves, so that missing notifications show before clients stop."""
@@ -211,7 +224,7 @@ class SyncVerifier:
         if differences := _differences(report):
             return differences
         if report.undecided:
-            raise _still_written(report.undecided[0].name)
+            raise _still_written(f"to {name_of(report.undecided[0].name)!r}")
         self.into.outcome.verified = True
         self.into.outcome.keys_in_cluster = sum(map(len, self.into.journal.keys.values()))
         self.into.outcome.notes += [
@@ -237,9 +250,9 @@ def _differs(differences: list[Difference]) -> str:
     return f"the cluster differs from the source: {listed(map(str, differences), limit=3)}"
 
 
-def _still_written(key: bytes) -> CtlError:
+def _still_written(example: str) -> CtlError:
     return CtlError(
-        f"the cluster is not verified: clients still write to the source, such as to {name_of(key)!r}",
+        f"the cluster is not verified: clients still write to the source, such as {example}",
         "Stop them all before you end the import.",
     )
 

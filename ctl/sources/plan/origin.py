@@ -107,7 +107,8 @@ def counters_in(info: Mapping[str, str]) -> dict[str, str]:
         ("cmdstat_", "db"),
         (*_OF_STREAM, *_OF_LINK, *_FREED, "role", "server_name", "redis_version"),
     )
-    return {name: value for name, value in info.items() if name.startswith(prefixes) or name in others}
+    wanted = (name for name in info if name.startswith(prefixes) or name in others)
+    return {name.lower(): info[name] for name in wanted}  # modules may name their commands in capitals
 
 
 def hides_flushes(info: Mapping[str, str]) -> bool:

@@ -366,3 +366,23 @@ def test_a_key_that_keeps_changing_hides_no_flush_from_a_live_import(
     monkeypatch.setattr(comparison, "read_states", after_a_write)
     options = ("--addr", target.address, "--live", "--db", "0:1", "--yes")
     assert "not verified" in ctl("import", source.address, *options, status=1)
+
+
+def test_a_write_without_a_notification_fails_the_last_verification(
+    small_redis: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    follow, settle = live.SyncSession._follow_until_stopped, comparison.Comparison.settle
+
+    async def stopped(*arguments: Any) -> None:
+        os.kill(os.getpid(), signal.SIGINT)
+        await follow(*arguments)
+
+    async def after_a_write(*arguments: Any) -> Any:
+        run(small_redis, "VADD v VALUES 2 0 1 second")
+        return await settle(*arguments)
+
+    run(small_redis, "VADD v VALUES 2 1 0 first")
+    monkeypatch.setattr(live.SyncSession, "_follow_until_stopped", stopped)
+    monkeypatch.setattr(comparison.Comparison, "settle", after_a_write)
+    options = ("--addr", target.address, "--live", "--scan", "--yes")
+    assert "VADD" in ctl("import", small_redis.address, *options, status=1)
