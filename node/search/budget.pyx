@@ -8,7 +8,7 @@ count what is charged, so a query evicts no key.
 cimport cython
 from libc.stdint cimport int64_t
 
-import mmap
+from node.base.free_memory cimport can_allocate
 
 from node.base.errors import CommandError
 from node.config import table as directives
@@ -114,8 +114,6 @@ cdef class Budget:
             raise CommandError(_TOO_LARGE % (limit, _REMEDY))
         if self._memory.held_bytes() + more_bytes > 2 * limit:
             raise CommandError(_TOO_MANY % (2 * limit))
-        try:  # a failed allocation would end the node, so ask first; untouched pages cost nothing
-            mmap.mmap(-1, self._memory.charged_bytes + more_bytes, flags=mmap.MAP_PRIVATE).close()
-        except OSError:
-            raise CommandError(b"The system has too little memory for the query: " + _REMEDY) from None
+        if not can_allocate(self._memory.charged_bytes + more_bytes):  # much of it is for replies yet to be built
+            raise CommandError(b"OOM The system has too little memory for the query: " + _REMEDY)
         self._checked_bytes = min(size + _SMALL_BYTES // 4, limit)

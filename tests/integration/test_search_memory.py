@@ -131,4 +131,4 @@ def test_a_query_that_the_system_has_no_memory_for_is_refused(filled: Node, full
     resource.prlimit(filled.pid, resource.RLIMIT_AS, (size + (26 << 20), limits[1]))
     reply = full.call(*EVERYTHING)
     resource.prlimit(filled.pid, resource.RLIMIT_AS, limits)
-    assert "The system has too little memory" in str(reply)[:100]
+    assert "OOM The system has too little memory" in str(reply)[:100]
