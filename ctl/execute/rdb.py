@@ -97,6 +97,8 @@ class Cutter:
         """The database that is selected when the replication stream after this snapshot starts."""
         self.importing: set[int] = set()
         """The slots that Valkey was importing atomically; known before the first key."""
+        self.templates: list[bytes] = []
+        """The lists of names that Shoal's hashes shared; known before the first key."""
         self.with_member_ttls: set[tuple[int, bytes]] = set()
         """The databases and keys whose members have TTLs in KeyDB. Their payloads lack those."""
 
@@ -144,6 +146,8 @@ class Cutter:
                 self.stream_db = int(item.value)
             elif type(item) is Aux and item.name == foreign.MEMBER_TTL:
                 self.with_member_ttls.update((last.db, last.key) for last in self._reader.entries[-1:])
+            elif type(item) is Aux and item.name == foreign.TEMPLATE_FIELD:
+                self.templates.append(item.value)
             elif type(item) is SlotImport:
                 self.importing |= item.slots
             elif type(item) is ModuleAux:

@@ -52,6 +52,7 @@ from node.fanout.service import FanoutQueries
 from node.housekeeping.cron import Cron
 from node.housekeeping.import_mode import ImportMode
 from node.housekeeping.shutdown import ShutdownManager
+from node.key_migration.hints import Hints
 from node.key_migration.in_flight import KeysInFlight
 from node.key_migration.restore_jobs import RestoreJobs
 from node.key_migration.service import KeyMigrator
@@ -318,6 +319,7 @@ class Services:
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(self.context, functions=self.scripting.texts, usage=self.accesses.usage)
         self.template_hints = TemplateHints(self.server_state, self.is_importing)
+        self.hints = Hints(self.template_hints, self.search.skipping.take, self.propagation)
         self.snapshots.aux_data += [self.search, self.template_hints, self.compression]
         stream = Stream()
         writer = AofWriter(
@@ -658,6 +660,7 @@ class Services:
             self.cluster_access,
             self.modules,
             self.moving,
+            self.hints,
             self.loads,
             self.search,
             self.searches,

@@ -51,6 +51,7 @@ def wire_serving(services: Services) -> None:
     services.snapshots.on_running.append(lambda _: services.cron.stir())  # a scheduled one may start
     services.cron.every_second += [services.server.tend, services.replication.every_second]
     services.cron.every_second.append(services.template_hints.sweep)
+    services.databases[0].on_mark.append(services.hints.follow)
     services.loading.on_progress.append(services.template_hints.follow_loading)
     services.cron.every_round += [services.config.follow_folder, services.saving.tick]
     services.cron.due_in_s.append(services.saving.due_in_s)

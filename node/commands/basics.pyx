@@ -13,10 +13,18 @@ from node.registry.spec import FAST, LOADING, NOSCRIPT, STALE, Route, Trait, com
 cdef int ping(Call call) except -1 nogil:
     if call.argc > 2:
         return call.reply_error(b"ERR wrong number of arguments for 'ping' command")
+    if call.argc == 2 and call.client.from_primary:
+        _take_mark(call)
     if call.client.is_subscribed and call.client.protocol == 2:  # every reply is an array there
         call.reply(b"*2\r\n$4\r\npong\r\n", 14)
         return echo(call) if call.argc == 2 else call.reply_bulk(b"", 0)
     return echo(call) if call.argc == 2 else call.reply(b"+PONG\r\n", 7)
+
+
+cdef int _take_mark(Call call) except -1 with gil:
+    for take in call.client.databases[0].on_mark:
+        take(call.argv[1][:call.sizes[1]])
+    return 0
 
 
 cdef int echo(Call call) except -1 nogil:

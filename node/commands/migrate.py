@@ -5,15 +5,22 @@ Source: https://redis.io/commands/migrate/; the texts of errors are those of Red
 
 from __future__ import annotations
 
-from node.base.errors import CommandError
+from node.acl.service import Acl
+from node.acl.uses import Access
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
+from node.base.free_memory import can_allocate
 from node.client.blocks import Block
 from node.client.client import Client
+from node.engine.core import templates
+from node.key_migration.hints import Hints
 from node.key_migration.service import KeyMigrator, MigrateRequest
 from node.registry.args import integer, syntax_error
 from node.registry.keyspec import Index, KeyFlag, KeySpec, Keyword, Range
-from node.registry.spec import ACCESS, DELETE, RW, WRITE, Route, command
+from node.registry.spec import ACCESS, ADMIN, DELETE, DENYOOM, NO_MULTI, NOSCRIPT, RW, WRITE, Route, command
+from node.resp.encode import OK, array, bulk
 
 DEFAULT_TIMEOUT_MS = 1000
+_LISTING_COPIES = 3
 _FLAGS = RW | ACCESS | DELETE
 _SKIPPED = {b"AUTH": 1, b"AUTH2": 2}
 _KEY_AND_KEYS = b"ERR When using MIGRATE KEYS option, the key argument must be set to the empty string"
@@ -44,6 +51,30 @@ def _find_keys(argv: list[bytes]) -> list[tuple[int, KeyFlag]]:
 def migrate(moving: KeyMigrator, client: Client, argv: list[bytes]) -> bytes | Block:
     """Moves keys to another server, or copies them there."""
     return moving.begin(client, _order(argv), client.may_block)
+
+
+@command(
+    b"_HINT", arity=-2, group="server", since="8.8.0", flags=WRITE | DENYOOM | ADMIN | NOSCRIPT | NO_MULTI,
+    complexity="O(N), N: bytes of the hints", needs=(Hints, Acl), route=Route.ONE_NODE,
+)  # fmt: skip
+def hint(hints: Hints, acl: Acl, client: Client, argv: list[bytes]) -> bytes:
+    """Internal: says how the originals of restored keys were stored."""
+    if not acl.covers(client, b"RESTORE", [b""], Access.WRITE):
+        raise CommandError(b"NOPERM Hints need the permission to RESTORE any key")
+    for each in argv[1:]:
+        hints.take(each)
+    return OK
+
+
+@command(
+    b"_TEMPLATES", arity=1, group="server", since="8.8.0", flags=ADMIN | NOSCRIPT,
+    complexity="O(N), N: bytes of the templates", route=Route.ONE_NODE, tips=["nondeterministic_output"],
+)  # fmt: skip
+def list_templates(_client: Client, _argv: list[bytes]) -> bytes:
+    """Internal: returns the lists of field names that hashes share."""
+    if not can_allocate(_LISTING_COPIES * templates.usage()[1]):
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
+    return array([bulk(names) for names in templates.in_use()])
 
 
 def _order(argv: list[bytes]) -> MigrateRequest:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import chain, islice
-from typing import Any
+from typing import Any, Protocol
 
 from gossip.slots import SlotSet, database_slot
 from node.base.free_memory import can_allocate
@@ -45,15 +45,25 @@ def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ..
     return sum(sum(map(database.slot_count, slots)) for database in databases if database.count)
 
 
+class PartialIndexes(Protocol):
+    """The search indexes that skip keys of a database: see `node.search.catalog.skipping`."""
+
+    def indexed_hints(self, slots: SlotSet) -> Iterator[bytes]: ...
+    def skipped_hints(self, keys: list[bytes]) -> list[bytes]: ...
+    def take(self, hint: bytes) -> bool: ...
+    def note_written(self, key: bytes) -> None: ...
+
+
 class Database(Keyspace):
     """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key.
 
     An unsharded database has all its keys in `only_slot`. Use `key_slot` for the slot of a key.
 
     `on_slots_replaced` gets the slots whose keys came or went at once, without a change each; None: all.
+    `on_mark` of database 0 gets the marks of a primary or an AOF (`node.formats.stream_marks`).
     """
 
-    __slots__ = ("on_slots_replaced",)
+    __slots__ = ("on_mark", "on_slots_replaced", "partial_indexes")
 
     def __init__(self, index: int, changes: Changes, policy: Policy, *, is_unsharded: bool = False) -> None:
         self.index = index
@@ -71,6 +81,8 @@ class Database(Keyspace):
         self.policy = policy
         self.uses = policy.uses
         self.on_slots_replaced: list[Callable[[list[int] | None], None]] = []
+        self.on_mark: list[Callable[[bytes], None]] = []
+        self.partial_indexes: PartialIndexes | None = None  # false unless an index skips keys
 
     @property
     def is_unsharded(self) -> bool:

@@ -1,6 +1,10 @@
-"""Marks in a replication stream, for `ctl cluster history`. Each is the argument of a PING, which every
-replica ignores.
-"""
+"""Marks in a replication stream or an AOF. Each is the argument of a PING, which other servers ignore."""
 
 FLUSHED_SLOT = b"shoal-flushslot "
-"""With the slot's number. The flush itself follows as DELs, because Redis lacks CLUSTER FLUSHSLOT."""
+"""With the slot's number, for ctl. The flush itself follows as DELs: Redis lacks CLUSTER FLUSHSLOT."""
+
+TEMPLATE, INDEXED, SKIPPED = b"shoal-template ", b"shoal-indexed ", b"shoal-skipped "
+"""Hints that keep a copy as small as its original: see `node.key_migration.hints`."""
+
+TEMPLATE_LEASE_S = 60
+"""A node keeps a hinted template for at least so long, while it waits for its hashes."""

@@ -8,6 +8,9 @@ only after its own reply. So if either side dies, a key is here, or there, or br
 A connection that breaks before the first reply is replaced once, since the other side may have closed a
 cached one. Keys that the target refuses stay here, and the first refusal becomes the reply.
 
+A batch begins with the templates of its hashes. Before its keys land, the target learns which of them search
+indexes skip (`node.key_migration.hints`).
+
 When a slot leaves a durable shard, a `MoveGuard` sees to it that no copy of a key outlives a failure.
 
 Source: https://redis.io/commands/migrate/; the texts of errors are those of Redis 7.2.
@@ -30,8 +33,10 @@ from node.context import NodeContext
 from node.dataset.changes import EventClass
 from node.dataset.database import Database, Value
 from node.engine.core.lazyfree import UNLINKED
+from node.engine.hashes.object import Hash
 from node.engine.streams.object import Stream
 from node.formats.rdb.primitives import RdbDialect
+from node.formats.stream_marks import TEMPLATE
 from node.key_migration.in_flight import KeysInFlight
 from node.key_migration.payloads import dump_slices
 from node.key_migration.slicing import in_slices
@@ -101,6 +106,13 @@ class MoveGuard(Protocol):
         """These keys have been deleted here. Call it before that is signalled."""
 
 
+class _Batch(NamedTuple):
+    """The keys that were sent together, and the hints that went before them."""
+
+    keys: list[bytes]
+    hints: set[bytes]
+
+
 class _Job:
     """A MIGRATE in progress. `keys` are still in flight; `refusal` is the error to reply, if any."""
 
@@ -145,6 +157,7 @@ class KeyMigrator:
         self._apply_removed = apply_removed
         self._is_replica = is_replica
         self._guard = guard
+        self._in_cluster = in_cluster
         self._restore = b"RESTORE-ASKING" if in_cluster else b"RESTORE"
         self._nursery: trio.Nursery | None = None
 
@@ -225,16 +238,17 @@ class KeyMigrator:
                 job.refusal = job.refusal or _UNCONFIRMED
                 return
             await self._learn(job, target)
-            unanswered: deque[list[bytes]] = deque()
+            unanswered: deque[_Batch] = deque()
+            unanswered_max = 1 if job.db.partial_indexes else BATCHES_UNANSWERED
             while keys:
-                batch, pieces = await self._batch(job, keys, replace)
-                job.sent.update(batch)
+                batch, pieces = await self._batch(job, keys, replace, target.takes_hints)
+                job.sent.update(batch.keys)
                 await target.send(pieces, job.timeout_s)
                 unanswered.append(batch)
-                if len(unanswered) == BATCHES_UNANSWERED:
-                    await self._answers(job, target, unanswered.popleft(), attempt > 0)
+                if len(unanswered) == unanswered_max:
+                    await self._answers(job, target, unanswered, attempt > 0)
             while unanswered:
-                await self._answers(job, target, unanswered.popleft(), attempt > 0)
+                await self._answers(job, target, unanswered, attempt > 0)
             if not job.restless:
                 return
             keys, replace = deque(job.restless), True
@@ -284,24 +298,31 @@ class KeyMigrator:
 
     # Sending
 
-    async def _batch(self, job: _Job, keys: deque[bytes], replace: bool) -> tuple[list[bytes], list[bytes]]:
+    async def _batch(
+        self, job: _Job, keys: deque[bytes], replace: bool, with_hints: bool
+    ) -> tuple[_Batch, list[bytes]]:
         """Takes a batch from `keys`. Returns the keys that still exist and their requests: a few hundred
         kilobytes, unless a single value is bigger.
         """
-        batch: list[bytes] = []
+        batch = _Batch([], set())
         pieces: list[bytes] = []
         size = 0
-        while keys and len(batch) < BATCH_KEYS and size < BATCH_BYTES:
+        while keys and len(batch.keys) < BATCH_KEYS and size < BATCH_BYTES:
             key = keys.popleft()
-            request = await self._request(job, key, replace)
+            request = await self._request(job, key, replace, batch.hints if with_hints else None)
             if request:
-                batch.append(key)
+                batch.keys.append(key)
                 pieces += request
                 size += sum(map(len, request))
+        if batch.hints:
+            pieces.insert(0, encode_command([b"_HINT", *batch.hints]))
         return batch, _joined(pieces)
 
-    async def _request(self, job: _Job, key: bytes, replace: bool) -> list[bytes]:
-        """The RESTORE request for a key, in pieces; empty if the key is gone, or there is no memory."""
+    async def _request(self, job: _Job, key: bytes, replace: bool, hints: set[bytes] | None) -> list[bytes]:
+        """The RESTORE request for a key, in pieces; empty if the key is gone, or there is no memory.
+
+        Adds the key's template to `hints`.
+        """
         db = job.db
         payload: list[bytes] | None = None
         while payload is None:
@@ -314,6 +335,8 @@ class KeyMigrator:
                 job.refusal = job.refusal or NO_MEMORY_FOR_COMMAND
             if value is None or not has_room:
                 return []
+            if hints is not None and isinstance(value, Hash) and (names := value.template()):
+                hints.add(exempted(TEMPLATE + names))
             payload = await in_slices(self._payload(job, key, value))
         options = b"$7\r\nREPLACE\r\n" if replace else b""
         ttl_ms = db.expiry(key) or 0
@@ -348,11 +371,14 @@ class KeyMigrator:
 
     # Answers
 
-    async def _answers(self, job: _Job, target: Target, batch: list[bytes], is_repeat: bool) -> None:
-        """Reads the replies to a batch; keys that have arrived are deleted here. Raises ReadFailed."""
+    async def _answers(self, job: _Job, target: Target, unanswered: deque[_Batch], is_repeat: bool) -> None:
+        """Reads the replies to the first batch, and deletes the keys that arrived. Raises WriteFailed."""
+        batch = unanswered.popleft()
         arrived: list[bytes] = []
         try:
-            for key in batch:
+            if batch.hints:
+                await _read_hint_reply(job, target)
+            for key in batch.keys:
                 reply = await target.reply(job.timeout_s)
                 job.answered = True
                 if self._reject(job, reply):
@@ -361,11 +387,23 @@ class KeyMigrator:
                         job.sent.remove(key)
                 else:
                     arrived.append(key)
+            if not unanswered and target.takes_hints and (hints := self._skipped_hints(job, arrived)):
+                stored, arrived = arrived, []  # a late hint must not follow a client's write on the target
+                await target.send([encode_command([b"_HINT", *hints])], job.timeout_s)
+                await _read_hint_reply(job, target)
+                arrived = stored
         finally:
             # Only now, since a key may also change while the replies after its own are awaited.
             job.restless.update((key, None) for key in arrived if (job.db.index, key) in self.flight.changed)
             if not job.order.copy:
                 self._gone(job, [key for key in arrived if key not in job.restless])
+
+    def _skipped_hints(self, job: _Job, keys: list[bytes]) -> list[bytes]:
+        """Only a cluster has the same indexes on both sides, and keeps writers from the target meanwhile."""
+        indexes = job.db.partial_indexes
+        if indexes is None or not self._in_cluster or job.order.database:
+            return []
+        return indexes.skipped_hints(keys)
 
     def _gone(self, job: _Job, keys: list[bytes]) -> None:
         """Deletes keys that have arrived, here and on our replicas, and lands them."""
@@ -392,6 +430,12 @@ class KeyMigrator:
         for key in keys:
             del job.keys[key]
             self.flight.land(db, key)
+
+
+async def _read_hint_reply(job: _Job, target: Target) -> None:
+    reply = await target.reply(job.timeout_s)
+    if isinstance(reply, ReplyError) and reply.code in ("ERR", "NOPERM"):
+        target.takes_hints = False
 
 
 def _may_be_applied(refusal: Reply) -> bool:

@@ -63,6 +63,7 @@ class Target:
     def __init__(self, address: Address, client: Client) -> None:
         self.address = address
         self.database = NO_DATABASE
+        self.takes_hints = True  # until it has refused one
         self._dialect: RdbDialect | None = None
         self.idle_since_s = 0.0
         self._client = client

@@ -20,14 +20,13 @@ from node.dataset.database import Database
 from node.engine.core import templates
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, ForeignKey, Function, Item, Key, RdbReader, SlotImport, Stored, Strings
-from node.formats.rdb.foreign import CATALOG, MEMBER_TTL, SEARCH_RECORDS, ModuleAux
+from node.formats.rdb.foreign import CATALOG, MEMBER_TTL, SEARCH_RECORDS, TEMPLATE_FIELD, ModuleAux
 from node.formats.rdb.key_loader import adopt_keys
 from node.observe.access import AccessRecorder
 from node.observe.log import Log
 from node.persistence.files import keep_aside
 from node.persistence.loading import LoadDelay, LoadProgress, TimeSlicer
 from node.persistence.snapshot import COMPRESSION_FIELD, StreamPosition
-from node.persistence.template_hints import TEMPLATE_FIELD
 
 PIECE_BYTES = 128 * 1024
 _REPLID_BYTES = 40

@@ -13,10 +13,10 @@ from contextlib import suppress
 from node.base.state import ServerState, StateFlag
 from node.engine.core import templates
 from node.formats.rdb.file import RdbWriter
-from node.formats.rdb.foreign import BEFORE_KEYS
+from node.formats.rdb.foreign import BEFORE_KEYS, TEMPLATE_FIELD
 from node.formats.rdb.primitives import RdbDialect
+from node.formats.stream_marks import TEMPLATE_LEASE_S
 
-TEMPLATE_FIELD = b"shoal-template"
 _TAG = b"TEMPLATE:"  # then a piece of its names in hexadecimal; an empty piece ends them
 _PIECE_BYTES = 480  # Redis reads annotations of up to 1 KB
 
@@ -27,11 +27,18 @@ class TemplateHints:
     def __init__(self, server_state: ServerState, is_importing: Callable[[], bool]) -> None:
         self._server_state = server_state
         self._is_importing = is_importing
+        self._lease_s = 0  # what is left of it; `sweep` runs every second
+
+    def adopt(self, names: bytes) -> bool:
+        """Keeps a template for hashes that RESTORE will bring. Returns whether it has no users yet."""
+        self._lease_s = TEMPLATE_LEASE_S
+        return templates.adopt(names)
 
     def sweep(self) -> None:
         """Frees unused templates, unless their hashes may be yet to load."""
         if StateFlag.LOADING not in self._server_state and StateFlag.ASYNC_LOADING not in self._server_state:
-            templates.sweep(spares_adopted=False)
+            templates.sweep(spares_adopted=self._lease_s > 0)
+            self._lease_s = max(self._lease_s - 1, 0)
             if not self._is_importing():
                 templates.end_copies()
 

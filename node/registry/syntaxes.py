@@ -595,6 +595,7 @@ ZUNION numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE aggregate=<SUM | MIN 
 ZUNIONSTORE destination:k numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE aggregate=<SUM | MIN | MAX
     | COUNT>]
 _COVERAGE [digests=(DIGESTS [slot:i...])]
+_HINT hint...
 """
 
 _SYNTAX = {

@@ -23,6 +23,7 @@ ADMINISTRATIVE = """
     LATENCY|DOCTOR LATENCY|GRAPH LATENCY|HISTOGRAM LATENCY|HISTORY LATENCY|LATEST LATENCY|RESET MODULE|LIST
     MODULE|LOAD MODULE|LOADEX MODULE|UNLOAD MONITOR PFSELFTEST PSYNC REPLCONF REPLICAOF ROLE SAVE SHUTDOWN
     SLAVEOF SLOWLOG|GET SLOWLOG|LEN SLOWLOG|RESET SYNC CLUSTER|LEAVE-PROXY-PORT CLUSTER|VOTERS CLIENT|NO-LIMIT
+    _TEMPLATES
 """
 OF_THE_CONNECTION = """
     ACL|WHOAMI ASKING AUTH CLIENT|CACHING CLIENT|CAPA CLIENT|GETNAME CLIENT|GETREDIR CLIENT|ID
@@ -76,7 +77,7 @@ OF_A_TENANT = [
     "FT.DROP {0}-spare KEEPDOCS",
     "FT.DROPINDEX {0} DD",
 ]
-WITH_THEIR_OWN_TEST = "FT.CONFIG FT.CURSOR FT._MERGE TS.QUERYINDEX _COVERAGE _MULTI"
+WITH_THEIR_OWN_TEST = "FT.CONFIG FT.CURSOR FT._MERGE TS.QUERYINDEX _COVERAGE _HINT _MULTI"
 SCHEMA = "t TEXT g TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 
 
@@ -233,6 +234,14 @@ def test_merging_definitions_needs_the_right_to_change_every_index(user_with):
         with pytest.raises(NoPermissionError):
             user_with(rules).execute_command("FT._MERGE", encode([]))
     assert user_with("+@all ~*").execute_command("FT._MERGE", encode([])) == b"OK"
+
+
+@pytest.mark.parametrize("user_with", ["node"], indirect=True)
+def test_hints_need_the_right_to_restore_every_key(user_with):
+    for rules in ("+@all ~app:*", "+@all ~* -restore", "+@all ~* -@admin"):
+        with pytest.raises(NoPermissionError):
+            user_with(rules).execute_command("_HINT", "")
+    assert user_with("+@all ~*").execute_command("_HINT", "") == b"OK"
 
 
 @pytest.mark.parametrize("user_with", ["node"], indirect=True)

@@ -120,6 +120,7 @@ def test_every_write_that_a_peer_lacks_is_listed(
         lacking |= ours.keys() - theirs.keys()
         lacking |= {f"{name} {token}" for name in ours.keys() & theirs for token in ours[name] - theirs[name]}
     lacking -= module_commands().keys()  # Redis with its modules has them
+    lacking.remove("_hint")  # a replica gets a PING
     lacking.remove("ft._merge")  # it is never sent to a replica
     assert lacking == CONVERTED.keys() | ON_WHOLE_SLOTS | OF_TYPES_THAT_VALKEY_LACKS
 

@@ -27,7 +27,6 @@ KINDS = kinds(random.Random())
 STEPS_PER_SEED = 400
 GROWTH_MAX = 1.05
 ROUNDING_BYTES = 512
-SPARSE_BYTES = 100_000  # RESTORE may bring too few hashes to infer a list of which each has only a small part
 MEASURE = [
     b"EVAL_RO",
     b"""local total = 0
@@ -90,10 +89,6 @@ def empty(node: Node) -> None:
     node.call("MEMORY", "PURGE")
 
 
-def has_lost_half(node: Node) -> bool:
-    return (node.call("HLEN", "key:0") - 1) * node.call("DBSIZE") <= ELEMENTS / 2  # without the token
-
-
 def fits(size: int, before: int) -> bool:
     return size <= before * GROWTH_MAX + ROUNDING_BYTES
 
@@ -127,9 +122,8 @@ def test_the_rules_hold_for_many_similar_keys(pair: Pair, kind: str) -> None:
         pair.reset(None)
         full, thinned = map(pair.send, population(seed, kind))
         assert fits(thinned - KINDS[kind].gap_bytes * ELEMENTS, full), f"seed {seed}: deleting"
-        excess = SPARSE_BYTES if kind.startswith("hashes") and has_lost_half(pair.source) else 0
         for name, copied in pair.copies():
-            assert fits(copied - (excess if name == "RESTORE" else 0), thinned), f"seed {seed}: {name}"
+            assert fits(copied, thinned), f"seed {seed}: {name}"
 
 
 SHORT = {

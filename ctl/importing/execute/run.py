@@ -371,6 +371,9 @@ async def copy_by_scan(
             await functions.load(library)
         info = parse_info(_bulk(await fleet.call(node, "INFO")).decode(errors="replace"))
         require_data_server(node, info)
+        if "shoal_version" in info:
+            [templates] = await fleet.pipeline(node, [("_TEMPLATES",)])
+            loader.templates.add(map(_bulk, templates) if isinstance(templates, list) else ())
         for db, keys in databases_to_scan(info).items():
             if (goal := databases.goal(db)) is not None:
                 await copy_database(db, goal)

@@ -5,8 +5,8 @@ A list gets a template only after it has been seen in several keys, so unique na
 required rises as the registry fills. So rare lists cannot use up the numbers, and a common one still gets in.
 
 A template *covers* a hash if it has all the hash's names in their order, and perhaps others. A hash keeps its template
-when it loses fields, so the same hash must find one when it is loaded. Snapshots and slot moves therefore list the templates.
-For hashes that arrive one by one, name_lists.pyx infers them.
+when it loses fields, so the same hash must find one when it is loaded. Snapshots, moves and ctl therefore send the templates.
+For the hashes of clients and of other servers, name_lists.pyx infers them.
 
 Each record that refers to a template is a user; records.pyx counts them. Workers keep their own changes to the counts
 (`add_count`) and look templates up without a lock. That is safe because templates are freed only while a thread runs
@@ -355,7 +355,10 @@ def in_use():
 
 
 def adopt(bytes items not None):
-    """Creates a template for hashes that are about to be loaded. It is only a hint, so an invalid one is ignored."""
+    """Creates a template for hashes that are about to be loaded. It is only a hint, so an invalid one is ignored.
+
+    Returns whether the template exists and has no users.
+    """
     global _expects_copies
     cdef NameList listed
     cdef const char* start = items
@@ -364,19 +367,20 @@ def adopt(bytes items not None):
     cdef Template* made
     listed.count = listed.size = 0
     if not 0 < total <= NAMES_BYTES_MAX:
-        return
+        return False
     while (left := total - listed.size):
         if listed.count == NAMES_MAX or (<unsigned char> start[listed.size] == LONG_ITEM and left < LONG_HEAD + LONG_ITEM):
-            return
+            return False
         read_item(start + listed.size, &name, &size)
         if item_bytes(size) > left or name + size != start + listed.size + item_bytes(size):
-            return
+            return False
         _list_name(&listed, start + listed.size)
     lock(&_mutex)
     if (made := <Template*> _add(&listed)) != NULL:
         poke_int(&made.is_recent, ADOPTED)
     unlock(&_mutex)
     _expects_copies = True
+    return made != NULL and not registry.users[made.number]
 
 
 def end_copies():

@@ -5,14 +5,14 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
-from node.engine.core.templates cimport SMALL_HASH
+from node.engine.core.templates cimport HAS_TEMPLATE, SMALL_HASH, Template, head_of, names_of, template_of
 from node.engine.hashes.packed cimport PLAIN_HEAD_BYTES
 from node.engine.hashes.value cimport (
     Cursor, Field, due_count, find_field, hash_length, is_hash, make_big,
     next_expiry, next_field, open_cursor, set_field, set_field_expiry,
 )
 from node.engine.core.limits cimport Limits, limits_of
-from node.engine.core.records cimport is_big, new_record
+from node.engine.core.records cimport is_big, new_record, value_of
 from node.engine.request cimport Key
 from node.engine.core.values cimport Held
 
@@ -64,6 +64,13 @@ cdef class Hash(Held):
         return made
 
     # Reading
+
+    def template(self):
+        """The names that it shares, as `templates.adopt` takes them; None if it has its own."""
+        if is_big(self.record) or not head_of(value_of(self.record)) & HAS_TEMPLATE:
+            return None
+        cdef const Template* shared = template_of(value_of(self.record))
+        return names_of(shared)[:shared.size]
 
     def steps(self, int64_t now_ms=0):
         """All fields, a few hundred at a time: see Steps."""

@@ -58,7 +58,8 @@ def test_without_a_table_no_command_falls_to_one_node(shoal_node):
         if policy_of(spec) or needs_node(spec, has_table=True)
         if not (policy_of(Spec(name)) or needs_node(Spec(name), has_table=False))
     }
-    assert missed == {"ft._merge", "monitor", "psync", "replconf", "sync"}  # internal, or handled by name
+    internal = {"_hint", "_templates", "ft._merge"}
+    assert missed == internal | {"monitor", "psync", "replconf", "sync"}  # those are handled by name
 
 
 def test_hints_and_completions(shoal_node):

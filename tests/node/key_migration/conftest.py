@@ -24,13 +24,16 @@ class Conversation:
         self._stream = BufferedStream(stream, "source")
 
     async def request(self) -> list[bytes]:
-        """The next request."""
+        """The next request. Hints are answered here: a hash may have a template from an earlier test."""
         count = int((await self._stream.read_line())[1:])
         args = []
         for _ in range(count):
             length = int((await self._stream.read_line())[1:])
             args.append(await read_exactly(self._stream, length))
             await self._stream.read_line()
+        if args[0] == b"_HINT":
+            await self.say(b"+OK\r\n")
+            return await self.request()
         return args
 
     async def say(self, data: bytes) -> None:

@@ -35,6 +35,8 @@ NOT_RECORDED = {"ft.hybrid", "lmovem", "sdiffcard", "sunioncard"}
 """Newer than the reference."""
 OUR_OWN = {
     "_coverage",
+    "_hint",
+    "_templates",
     "_multi",
     "_reserve",
     "client|no-limit",

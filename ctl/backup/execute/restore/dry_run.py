@@ -157,6 +157,9 @@ class DryRunLoader(KeyLoader):
         )
         self._target = target
 
+    async def _send_templates(self, _nodes: set[Address], /) -> None:
+        pass
+
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         found = [RoutedReply(0, again=False)] * len(entries)
         may_be_restricted = self.routes.fleet.credentials.user is not None

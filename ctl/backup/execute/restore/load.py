@@ -32,6 +32,7 @@ import trio
 from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, RuleTracker, source_of
 from ctl.backup.execute.restore.indexes import IndexLoader
 from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, rewritten
+from ctl.backup.execute.restore.templates import TemplateSender
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestoreResult
 from ctl.errors import CtlError
@@ -94,6 +95,7 @@ class KeyLoader:
         self.keeps_expired = self.was_empty = False
         self.clock_offset_ms = 0  # how far the cluster's clock is ahead of ours
         self.series = RuleTracker()
+        self.templates = TemplateSender()
         self._existing = existing
         self._on_written = on_written
         self._refits = Reencoder()
@@ -175,6 +177,7 @@ class KeyLoader:
     async def _work(self, receiver: trio.MemoryReceiveChannel[KeyBatch]) -> None:
         async for batch in receiver:
             owners = [self.routes.owner(slot) for slot in batch.slots]
+            await self._send_templates(set(owners))
             fit = await self._refits.fit(owners, batch.entries)
             answers = await self._send(batch.slots, fit, batch.db)
             for way in WAYS:
@@ -194,6 +197,11 @@ class KeyLoader:
                     self.expiring[entry.expire_at_ms // EXPIRY_STEP_MS] += 1
                 self.outcome.size_bytes += _size_bytes(entry)
             self._on_written(batch.size_bytes, len(batch.entries))
+
+    async def _send_templates(self, nodes: set[Address], /) -> None:
+        """A dry run overrides this."""
+        for node in nodes:
+            await self.templates.send(self.routes.fleet, node)
 
     async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         """Writes the entries, except for the large ones that would be sent in vain."""
@@ -469,6 +477,8 @@ class RdbFeeder:
     async def _take(self, items: list[Item], owned: OwnedKeyFilter | None) -> None:
         entries, selection = [], self._databases.selection
         is_filtered = selection.filters_keys
+        self._loader.templates.add(self.cutter.templates)
+        self.cutter.templates.clear()
         for item in items:
             if isinstance(item, Library):
                 await self._functions.load(item)
