@@ -54,6 +54,7 @@ cdef void compress_ends(BigList* big) noexcept nogil
 cdef size_t span_bytes(const BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil
 cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexcept nogil
 cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil
+cdef void push_to_new_chunk(BigList* big, const Item* item) noexcept nogil
 cdef void drop_items(BigList* big, Py_ssize_t count, bint left) noexcept nogil
 cdef void put_item(BigList* big, const Position* position, size_t gone, const Item* item) noexcept nogil
 cdef size_t remove_equal(BigList* big, const Item* unwanted, size_t limit, bint from_end) noexcept nogil

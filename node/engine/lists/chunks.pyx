@@ -204,7 +204,7 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
     cdef unsigned char* sizes
     if big.depth and big.size and (chunks_of(big)[0].state != PLAIN or chunks_of(big)[big.size - 1].state != PLAIN):
         _make_ends_plain(big)
-    if not big.size or chunk.count == CHUNK_ITEMS or chunk.end - chunk.start + text > _chunk_bytes(big):
+    if not big.size or chunk.count == CHUNK_ITEMS or (chunk.end - chunk.start + text > _chunk_bytes(big) and chunk.count):
         chunk = _begin_chunk(big, text, left)
     elif left and (not chunk.first or chunk.start < text):
         _widen(big, chunk, text, left, big.size == 1)
@@ -222,6 +222,12 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
         chunk.end += text
     chunk.count += 1
     big.count += 1
+
+
+cdef void push_to_new_chunk(BigList* big, const Item* item) noexcept nogil:
+    """Pushes a string onto the tail, and leaves the last chunk as it is."""
+    _begin_chunk(big, <uint32_t> text_bytes(item.size), False)
+    push_item(big, item, False)
 
 
 cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:

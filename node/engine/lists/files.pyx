@@ -1,6 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Lists in RDB files: strings one by one, packed into one, or in nodes (packed strings, or one long string).
 
+A push makes the end chunks of a compressed list plain, so a copy must not have fuller ones. Each of them is saved as a node,
+and the nodes at the ends are loaded as chunks.
+
 Source: rdb.c of Redis 2.4 to 8.8; quicklist.c for what a node may hold.
 """
 
@@ -14,7 +17,7 @@ from node.engine.files.reading cimport EMPTY, Input, read_length, read_string, r
 from node.engine.files.steps cimport ends_step, save_string
 from node.engine.files.writing cimport write_length
 from node.engine.core.limits cimport Limits
-from node.engine.lists.chunks cimport COMPRESSED, BigList, chunks_of, push_item, run_in
+from node.engine.lists.chunks cimport COMPRESSED, BigList, chunks_of, push_item, push_to_new_chunk, run_in
 from node.engine.lists.runs cimport Item, Run, read_text, write_text
 from node.engine.lists.value cimport (
     COUNT_BYTES, SMALL_BYTES_MAX, SMALL_LIST, big_list, finish_list, list_type, new_list, small_run,
@@ -46,13 +49,15 @@ cdef enum:
 cdef Py_ssize_t _node_end(const BigList* big, Py_ssize_t chunk) noexcept nogil:
     """The index after the last chunk of the node that starts at `chunk`."""
     cdef size_t text = 0
-    if not big.is_quick:
+    if not big.is_quick and not 0 < 2 * <int64_t> big.depth < big.size:
         return big.size
     while chunk < big.size:
         text += chunks_of(big)[chunk].end - chunks_of(big)[chunk].start
         if text > NODE_BYTES:
             return chunk + (text == chunks_of(big)[chunk].end - chunks_of(big)[chunk].start)
         chunk += 1
+        if big.depth and (chunk <= big.depth or big.size - chunk <= big.depth):
+            break
     return chunk
 
 
@@ -163,10 +168,13 @@ cdef bint _read_small(Input* data, const Limits* limits, Loaded* value) noexcept
     return True
 
 
-cdef bint _push_text(BigList* big, const Text* text) noexcept nogil:
+cdef bint _push_text(BigList* big, const Text* text, bint begins_chunk) noexcept nogil:
     cdef Item item
     item.text, item.size = text.start, text.size
-    push_item(big, &item, False)
+    if begins_chunk:
+        push_to_new_chunk(big, &item)
+    else:
+        push_item(big, &item, False)
     return True
 
 
@@ -174,12 +182,13 @@ cdef bint _read_node(Input* data, int code, Loaded* value) noexcept nogil:
     """Adds the strings of the next node, which may be empty."""
     cdef BigList* big = <BigList*> value.draft
     cdef uint64_t kind = LONG_STRING if code == LIST else PACKED_STRINGS
+    cdef bint begins_chunk = big.depth and code != LIST and (big.size <= big.depth or value.left <= <uint64_t> big.depth)
     cdef Elements strings
     cdef Text text
     if code == LIST_NODES and not read_length(data, &kind):
         return False
     if kind == LONG_STRING:
-        return read_string(data, &value.text, &text) and _push_text(big, &text)
+        return read_string(data, &value.text, &text) and _push_text(big, &text, begins_chunk)
     if kind != PACKED_STRINGS:
         return reply_error(data, b"a list node of unknown type")
     if not open_elements(&strings, data, LISTPACK if code == LIST_NODES else ZIPLIST, 1, &value.pack):
@@ -187,7 +196,8 @@ cdef bint _read_node(Input* data, int code, Loaded* value) noexcept nogil:
             data.wrong = NULL
         return data.wrong == NULL and not data.missing
     while next_element(&strings, data, &value.text, &text):
-        _push_text(big, &text)
+        _push_text(big, &text, begins_chunk)
+        begins_chunk = False
     return data.wrong == NULL
 
 

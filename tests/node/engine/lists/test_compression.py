@@ -76,7 +76,7 @@ def test_copies_are_compressed(client: Any, node: Node) -> None:
 
 @pytest.mark.parametrize(("depth", "size", "chunks"), [(1, -2, 8), (2, -2, 8), (1, -5, 3)])
 @pytest.mark.parametrize("way", ["RESTORE", "commands"])
-def test_a_copy_of_a_list_with_short_ends_is_no_larger(
+def test_a_copy_has_ends_as_short_as_its_original(
     client: Any, node: Node, depth: int, size: int, chunks: int, way: str
 ) -> None:
     client.call("FLUSHALL")
@@ -94,6 +94,8 @@ def test_a_copy_of_a_list_with_short_ends_is_no_larger(
     assert client.call("LRANGE", "{q}", 0, -1) == [items[0], *items]
     assert usage(client) <= before + 600
     assert client.call("OBJECT", "ENCODING", "{q}") == encoding
+    client.call("RPUSH", "{q}", "x")
+    assert usage(client) <= before + 600
 
 
 @pytest.mark.parametrize(
