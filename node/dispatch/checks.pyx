@@ -453,4 +453,5 @@ cdef int _reject_with(Call call, bytes error) except -1:
 
 
 cdef inline bint _is_restore(Call call) noexcept nogil:
-    return call.command.flags & RESTORES and call.client.is_connected and not call.from_primary
+    cdef bint restores = call.command.flags & RESTORES or (call.command.runs_script and call.client.has_restored_in_script)
+    return restores and call.client.is_connected and not call.from_primary

@@ -22,6 +22,7 @@ from node.base.state cimport AOF_FAILED, FEW_REPLICAS, OUT_OF_MEMORY, REPLICA, S
 from node.client.modes cimport NO_SLOT
 from node.dispatch.call cimport borrow_command
 from node.dispatch.checks cimport REJECTED, SERVED
+from node.dispatch.memory_limit cimport RESTORES
 from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport close, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
@@ -184,6 +185,7 @@ cdef class ScriptCalls(Commands):
             self._dispatcher.write_error(call)
             return 0
         run.wrote |= call.command.flags & WRITE != 0
+        run.client.has_restored_in_script |= call.command.flags & RESTORES != 0
         self._dispatcher.run(call)
         if remote_count:
             _add_to_reply(call, remote_count)

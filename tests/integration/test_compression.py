@@ -327,8 +327,8 @@ def test_restore_compresses_a_long_string_at_once_under_lru() -> None:
         assert size < len(page) / 2
 
 
-@pytest.mark.parametrize("has_reads", [False, True])
-def test_restores_wait_for_a_better_dictionary(has_reads: bool) -> None:
+@pytest.mark.parametrize("way", ["alone", "among reads", "in scripts"])
+def test_restores_wait_for_a_better_dictionary(way: str) -> None:
     """They would outrun its trial, which must find the strings among many other keys."""
     with Node(config=ON) as node:
         client = connect(node)
@@ -340,8 +340,12 @@ def test_restores_wait_for_a_better_dictionary(has_reads: bool) -> None:
         client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
         with client.pipeline(transaction=False) as pipeline:
             for number in range(2000, 12_000):
-                pipeline.restore(key(number), 0, dump_payload(document(number, "user"), compress=False))
-                if has_reads:
+                payload = dump_payload(document(number, "user"), compress=False)
+                if way == "in scripts":
+                    pipeline.eval("redis.call('RESTORE', KEYS[1], 0, ARGV[1])", 1, key(number), payload)
+                else:
+                    pipeline.restore(key(number), 0, payload)
+                if way == "among reads":
                     pipeline.exists(key(number))
             pipeline.execute()
         assert client.dbsize() == 512_000
