@@ -88,6 +88,7 @@ cdef int _run_as_unit(Dispatcher dispatcher, Call call, const Transaction* trans
     cdef bint was_in_unit = dispatcher.enter_unit(call.client)
     cdef size_t offset = call.reply_end()
     cdef bint is_answered = False
+    dispatcher.log.granted_bytes = transaction.encoded.copied.capacity  # checked when it was queued
     try:
         _run_all(dispatcher, call, transaction)
         is_answered = call.client.reply_mode == ON

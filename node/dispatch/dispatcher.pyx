@@ -31,6 +31,7 @@ from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refu
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
 from node.dispatch.memory_limit cimport MAY_GROW, RESTORES, check_after_write, may_evict, was_postponed
 from node.dispatch.observers cimport Observers
+from node.dispatch.propagation cimport UNIT_COPIES
 from node.dispatch.worker_eviction cimport WorkerEviction
 from node.engine.core.buffer cimport KEPT_BYTES, append, close, exempt_buffer
 from node.engine.core.memory cimport begin_read, end_read, is_exempt
@@ -405,7 +406,7 @@ cdef class Dispatcher(CallStack):
             transaction.slot = call.slot
         cdef size_t needed_bytes = call.request_bytes  # a long request stays in its own buffer
         if capacity != transaction.encoded.copied.capacity:
-            needed_bytes = transaction.encoded.copied.capacity * (3 if list_len(self.log.sinks) else 1)
+            needed_bytes = transaction.encoded.copied.capacity * (UNIT_COPIES if list_len(self.log.sinks) else 1)
         if needed_bytes > LARGE_BYTES and call.client.is_connected and not call.client.moves_slots:
             if not call.has_memory(needed_bytes):
                 call.drop_reply(start)

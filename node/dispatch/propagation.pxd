@@ -13,6 +13,10 @@ cpdef enum:  # who gets a command; the values are those of redis.set_repl
     TO_ALL = 3
 
 
+cdef enum:
+    UNIT_COPIES = 4  # further ones, with their spare capacity: a replica of the same size must queue, keep and log a unit
+
+
 cdef struct Unwritten:
     bint is_dirty  # the sinks have got commands since a loop last had them write
     int writing  # how many loops are having them write
@@ -43,7 +47,7 @@ cdef class PropagationLog:
     cdef int _pending_db, _pending_targets
     cdef Spliced _unit
     cdef size_t _last  # the offset of the unit's last entry
-    cdef size_t _granted_bytes  # up to this size, the unit is known to fit
+    cdef size_t granted_bytes  # up to this size, the unit is known to fit
     cdef bint _is_full
     cdef bint _is_mixed  # its commands have different targets
     cdef char[CACHE_LINE_BYTES] _apart  # from the next worker's

@@ -9,7 +9,7 @@ files that include every change.
 Several commands may form one *unit*: a transaction, a script, a command together with the keys that it found
 expired. A unit enters the log at its end, wrapped in MULTI and EXEC if it has several commands, so that each
 reader gets all or none. A nested unit is part of the outer one. A long unit's buffer passes to the readers
-uncopied, and each of its writes first asks whether that buffer can grow (`unit_may_grow`).
+uncopied, and each of its writes first asks whether there is memory for more (`unit_may_grow`).
 """
 
 cimport cython
@@ -30,7 +30,6 @@ cdef enum:
     DRAIN_BYTES = 65536
     MULTI_BYTES = 15
     UNCHECKED_UNIT_BYTES = 1 << 20
-    COPYING_FACTOR = 2  # a copy of a unit, with spare capacity
 
 cdef const char* _MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 
@@ -207,14 +206,17 @@ cdef class PropagationLog:
     cdef bint unit_may_grow(self) noexcept nogil:
         """Whether there is memory for another write in the unit. After a refusal there is none, so its writes have no gaps."""
         cdef size_t size = self._unit.copied.size
-        if size > max(self._granted_bytes, <size_t> UNCHECKED_UNIT_BYTES) and not self._is_full:
-            self._granted_bytes = size + size // 8
-            self._is_full = not can_allocate(size * (1 + COPYING_FACTOR * _copies_of_unit(self)))
+        if size > max(self.granted_bytes, <size_t> UNCHECKED_UNIT_BYTES) and not self._is_full:
+            self.granted_bytes = size + size // 8
+            self._is_full = not can_allocate(UNIT_COPIES * size)
         return not self._is_full and not is_exhausted()
 
     cdef int end_unit(self) except -1 nogil:
         self.depth -= 1
-        if self.depth or not self._unit.copied.size:
+        if self.depth:
+            return 0
+        self.granted_bytes = 0
+        if not self._unit.copied.size:
             return 0
         lend_if_long(&self._unit)
         if self._is_mixed:
@@ -228,7 +230,7 @@ cdef class PropagationLog:
     cdef void drop_unit(self) noexcept nogil:
         """Discards the unit's commands, as when the node exits in the middle of it."""
         clear_spliced(&self._unit)
-        self._is_mixed, self._is_full, self._granted_bytes = False, False, 0
+        self._is_mixed = self._is_full = False
 
     cdef int _commit(self, int targets) except -1 nogil:
         """Appends those commands of the unit that have these targets."""
@@ -254,13 +256,3 @@ cdef class PropagationLog:
         if count > 1:
             append(&pending.copied, b"*1\r\n$4\r\nEXEC\r\n", 14)
         return 0
-
-
-cdef size_t _copies_of_unit(PropagationLog log) noexcept nogil:
-    """How often the unit may be copied at its end: for each function, and for each sink if it consists of short runs."""
-    cdef bint has_short_runs = log._last or log._unit.splices.size
-    cdef size_t copies = 0
-    cdef Py_ssize_t at
-    for at in range(list_len(log.sinks)):
-        copies += has_short_runs or not is_instance(list_item(log.sinks, at), <PyObject*> Sink)
-    return copies

@@ -24,6 +24,7 @@ MEMBER = "m" * 1024
 TOO_LARGE = "OOM the reply is too large for the available memory or the output buffer limit"
 NO_MEMORY = "OOM not enough memory for this command"
 UNIT_IS_FULL = "OOM not enough memory for more writes in this script or transaction"
+DEBUG = ("--enable-debug-command", "yes")
 LOGGING = ("--save", "", "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
 
 
@@ -447,14 +448,14 @@ def test_the_deliveries_of_all_streams_count_together(ready_node):
     "between", ["", "redis.call('SELECT', i % 2)", "redis.set_repl(i % 2 == 0 and 1 or 3)"], ids=str
 )
 def test_a_script_stops_writing_when_what_it_propagates_does_not_fit(ready_node, between):
-    node = ready_node(*LOGGING, "--enable-debug-command", "yes")
+    node = ready_node(*LOGGING, *DEBUG)
     client, name = node.connect(), "n" * 500
     client.call("EVAL", "return 1", 0)
     _limit(node.process.pid, 60 * MB)
     script = f"for i = 1, 1e6 do {between} redis.call('INCR', KEYS[1]) end"
     assert _error(client.call("EVAL", script, 1, name)).startswith(UNIT_IS_FULL)
     count = client.call("EVAL", "return redis.call('INCR', KEYS[1])", 1, name)
-    assert count > 5000
+    assert count > 3000
     _limit(node.process.pid, 1000 * MB)
     assert client.call("DEBUG", "LOADAOF") == b"OK"
     assert int(client.call("GET", name)) == count
@@ -474,6 +475,35 @@ def test_a_transaction_stops_writing_when_what_it_propagates_does_not_fit(ready_
     client.call("XLEN", name)
     first, *_, deletion, length = client.call("EXEC")
     assert (len(first[1]), _error(deletion), length) == (50, UNIT_IS_FULL, 50)
+
+
+def test_a_replica_of_the_same_size_has_room_for_the_longest_script(ready_node):
+    primary, replica = ready_node(*LOGGING, "--repl-diskless-sync-delay", "0"), ready_node(*LOGGING)
+    client, reader, name = primary.connect(), replica.connect(), "n" * 1000
+    reader.call("REPLICAOF", "127.0.0.1", primary.port)
+    client.call("EVAL", "redis.call('INCR', KEYS[1])", 1, name)
+    assert client.call("WAIT", 1, 0) == 1
+    wait_until(lambda: b"aof_rewrite_in_progress:0" in reader.call("INFO"))
+    for each in (primary, replica):
+        _limit(each.process.pid, 150 * MB)
+    script = "for i = 1, 1e6 do redis.call('INCR', KEYS[1]) end"
+    assert _error(client.call("EVAL", script, 1, name)).startswith(UNIT_IS_FULL)
+    wait_until(lambda: reader.call("GET", name) == client.call("GET", name))
+
+
+@pytest.mark.parametrize("command", ["'DEL', i", "'GETDEL', i", "'PEXPIRE', i, 1e6"])
+def test_one_request_changes_many_compressed_strings_during_a_snapshot(ready_node, command):
+    node = ready_node("--save", "", "--string-compression", "yes", "--rdbcompression", "no", *DEBUG)
+    client, page = node.connect(), b"page" * 10_000
+    client.call("SET", 0, page)
+    client.call("EVAL", "for i = 1, 2000 do redis.call('RESTORE', i, 0, redis.call('DUMP', 0)) end", 0)
+    client.call("CONFIG", "SET", "rdb-key-save-delay", 10_000)
+    client.call("BGSAVE")
+    _limit(node.process.pid, 60 * MB)
+    assert client.call("EVAL", f"for i = 1, 2000 do redis.call({command}) end", 0) is None
+    wait_until(lambda: b"rdb_bgsave_in_progress:0" in client.call("INFO"))
+    assert client.call("DEBUG", "RELOAD", "NOSAVE") == b"OK"
+    assert (client.call("DBSIZE"), client.call("GET", 2000), client.call("TTL", 2000)) == (2001, page, -1)
 
 
 def test_a_node_saves_when_a_script_has_filled_its_memory(ready_node):

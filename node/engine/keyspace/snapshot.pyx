@@ -7,6 +7,8 @@ same out of turn. So each key is encoded once.
 
 The walk writes a big value in steps. The key stays pending until the last one, so that `preserve` can finish it.
 Nothing may interrupt a value in the output, so keys that are preserved meanwhile are *set aside*, to follow it.
+One request may remove or replace far more than the output has room for, and encoding can multiply a key's size. Such keys
+are kept as they are until their turn, like large values that are removed.
 
 A large collection gets a *shadow* instead (shadows.pyx), when the walk or a write first comes to it. Its key is then no
 longer pending, and the shadow is encoded before the walk goes on. Writes wait for it only while the shadows keep more
@@ -44,6 +46,7 @@ from node.engine.strings.compressed cimport is_compressed
 
 cdef enum:
     FORCED_WORK_MAX = 256 << 10  # that writes may force between two calls of `take`: see `Saving.work`
+    OVERFLOW_WORK = 4 << 20  # beyond this, keys are kept instead of encoded
     CHEAP_BYTES = 1024  # encoding such a record costs little more than the write itself
     KEPT_BYTES = 2 << 20  # of an empty buffer
     SHADOW_BYTES = 32 << 20
@@ -65,8 +68,8 @@ cdef struct SourceTable:
     Source* source
 
 
-cdef struct OwnedKey:  # with a big value
-    char* record  # a copy, which has a reference to the value; NULL: no key
+cdef struct OwnedKey:
+    char* record  # a copy, which has a reference to a big value; NULL: no key
     Source* source
     Table* table  # in which the key is pending, or NULL
     Shadow* shadow  # whose old value the record has, or NULL
@@ -116,7 +119,7 @@ cdef class KeySnapshot:
     cdef size_t _cursor, _position  # the walk's bucket, as low bits of a hash, and its cell
     cdef Saving _main, _aside
     cdef OwnedKey _current  # half-written
-    cdef Buffer _removed  # of OwnedKey: large values whose keys are gone
+    cdef Buffer _removed  # of OwnedKey: values whose keys are gone or have changed
     cdef Buffer _shadowed  # of OwnedKey
     cdef int64_t _shadow_bytes
     cdef bint _shadows_dropped_value
@@ -272,7 +275,7 @@ cdef class KeySnapshot:
             elif self._wanted.size:
                 self._begin_wanted()
             elif self._removed.size:
-                self._begin_value(_pop(&self._removed))
+                self._begin_removed(_pop(&self._removed))
             elif self._shadowed.size:
                 self._begin_value(_pop(&self._shadowed))
             elif self._next_table < self._dropped_end and not self._is_cancelled:
@@ -434,6 +437,13 @@ cdef class KeySnapshot:
         self._select(key.source, &self._main)
         self._continue_value()
 
+    cdef void _begin_removed(self, OwnedKey key) noexcept nogil:
+        if is_big(key.record):
+            self._begin_value(key)
+        else:
+            self._write_whole(key.record, key.source)
+            _disown(key)
+
     cdef void _continue_value(self) noexcept nogil:
         cdef char* record = self._current.record
         self._encoder.write(record, &self._main)
@@ -474,7 +484,7 @@ cdef class KeySnapshot:
             self._current.table = NULL
             while self._current.record != NULL and occasion != WILL_BE_FREED:
                 self._continue_value()
-        elif occasion == WILL_BE_FREED and is_large(record):
+        elif (occasion == WILL_BE_FREED or not is_big(record)) and (self._forced_work > OVERFLOW_WORK or is_large(record)):
             removed = _own(record, <Source*> table.preserver, NULL)
             append(&self._removed, &removed, sizeof(removed))
         elif self._may_shadow(record):
