@@ -506,6 +506,30 @@ def test_one_request_changes_many_compressed_strings_during_a_snapshot(ready_nod
     assert (client.call("DBSIZE"), client.call("GET", 2000), client.call("TTL", 2000)) == (2001, page, -1)
 
 
+def test_one_request_pops_from_many_compressed_lists_during_a_snapshot(ready_node):
+    node = ready_node("--save", "", "--list-compress-depth", "1", "--rdbcompression", "no", *DEBUG)
+    client, pages = node.connect(), [b"%4000d" % number for number in range(20)]
+    client.call("RPUSH", 0, *pages)
+    client.call("EVAL", "for i = 1, 1000 do redis.call('RESTORE', i, 0, redis.call('DUMP', 0)) end", 0)
+    client.call("CONFIG", "SET", "rdb-key-save-delay", 10_000)
+    client.call("BGSAVE")
+    _limit(node.process.pid, 60 * MB)
+    assert client.call("EVAL", "for i = 1, 1000 do redis.call('LPOP', i, 5) end", 0) is None
+    client.call("CONFIG", "SET", "rdb-key-save-delay", 0)
+    wait_until(lambda: b"rdb_bgsave_in_progress:0" in client.call("INFO"))
+    assert client.call("DEBUG", "RELOAD", "NOSAVE") == b"OK"
+    assert (client.call("DBSIZE"), client.call("LRANGE", 1000, 0, -1)) == (1001, pages)
+
+
+def test_migrate_needs_memory_for_the_plain_size_of_a_list(ready_node):
+    source, target = ready_node("--save", "", "--list-compress-depth", "1"), ready_node("--save", "")
+    client = source.connect()
+    client.call("EVAL", "for i = 1, 10000 do redis.call('RPUSH', 'list', ARGV[1]) end", 0, bytes(8000))
+    _limit(source.process.pid, 40 * MB)
+    assert _error(client.call("MIGRATE", "127.0.0.1", target.port, "list", 0, 60_000)).startswith("OOM")
+    assert client.call("LLEN", "list") == 10_000
+
+
 def test_a_node_saves_when_a_script_has_filled_its_memory(ready_node):
     node = ready_node("--save", "3600 1")
     client = node.connect()

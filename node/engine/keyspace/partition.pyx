@@ -308,11 +308,13 @@ cdef class Table:
         return 0 if entry == NULL else record_bytes(record_at(entry))
 
     def value_bytes(self, bytes key not None, size_t samples):
-        """Memory of a key's value outside its record, measured on `samples` elements (0: all)."""
+        """Memory for an uncompressed copy of a key's big value, measured on `samples` elements (0: all)."""
         cdef uint64_t* entry = find(self.data, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key), <uint64_t> <Py_hash_t> hash(key))
         if entry == NULL or not is_big(record_at(entry)):
             return 0
-        return big_value(record_at(entry)).type.bytes(big_value(record_at(entry)), samples)
+        value = big_value(record_at(entry))
+        cdef size_t inflated_bytes = 0 if value.type.inflated_bytes == NULL else value.type.inflated_bytes(record_at(entry))
+        return max(value.type.bytes(value, samples), inflated_bytes)
 
     def check(self):
         """Asserts that each key is where its hash says and is found, and checks counts and collections."""

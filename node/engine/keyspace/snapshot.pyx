@@ -7,8 +7,8 @@ same out of turn. So each key is encoded once.
 
 The walk writes a big value in steps. The key stays pending until the last one, so that `preserve` can finish it.
 Nothing may interrupt a value in the output, so keys that are preserved meanwhile are *set aside*, to follow it.
-One request may remove or replace far more than the output has room for, and encoding can multiply a key's size. Such keys
-are kept as they are until their turn, like large values that are removed.
+One request may remove or change far more than the output has room for, and encoding can multiply a key's size. Such keys
+are kept as they are until their turn, or get a shadow, as if they were large.
 
 A large collection gets a *shadow* instead (shadows.pyx), when the walk or a write first comes to it. Its key is then no
 longer pending, and the shadow is encoded before the walk goes on. Writes wait for it only while the shadows keep more
@@ -425,7 +425,9 @@ cdef class KeySnapshot:
         return peek_int64(&self._shadow_bytes) < self.shadow_bytes_max
 
     cdef inline bint _may_shadow(self, const char* record) noexcept nogil:
-        return is_big(record) and self._has_shadow_room() and can_shadow(big_value(record)) and is_large(record)
+        if not is_big(record) or not self._has_shadow_room() or not can_shadow(big_value(record)):
+            return False
+        return self._forced_work > OVERFLOW_WORK or is_large(record)
 
     cdef OwnedKey _shadow(self, const char* record, Source* source) noexcept nogil:
         cdef Shadow* shadow = open_shadow(big_value(record), &self._shadow_bytes)
