@@ -9,6 +9,7 @@ class KeySnapshot:
     keys_done: int
     room_bytes: int
     shadow_bytes_max: int
+    overflow_work: int
     is_frozen: bool
 
     def __init__(

@@ -131,6 +131,7 @@ cdef class KeySnapshot:
     cdef readonly bint is_frozen
     cdef readonly size_t key_count, keys_done
     cdef public Py_ssize_t room_bytes, shadow_bytes_max
+    cdef public size_t overflow_work
 
     def __init__(self, databases, Encoder encoder not None, slots=None, bint is_frozen=False):
         cdef list filled = [each for each in databases if each.count]
@@ -139,7 +140,7 @@ cdef class KeySnapshot:
         cdef Py_ssize_t number, at
         self._encoder, self.is_frozen, self._value_end, self.room_bytes = encoder, is_frozen, -1, KEPT_BYTES
         self._main.compresses, self._main.reader, self._main.in_steps = encoder.compresses, encoder.reader, True
-        self._aside, self.shadow_bytes_max = self._main, SHADOW_BYTES
+        self._aside, self.shadow_bytes_max, self.overflow_work = self._main, SHADOW_BYTES, OVERFLOW_WORK
         self._exempt_output()
         exempt_buffer(&self._tables)
         exempt_buffer(&self._removed)
@@ -427,7 +428,7 @@ cdef class KeySnapshot:
     cdef inline bint _may_shadow(self, const char* record) noexcept nogil:
         if not is_big(record) or not self._has_shadow_room() or not can_shadow(big_value(record)):
             return False
-        return self._forced_work > OVERFLOW_WORK or is_large(record)
+        return self._forced_work >= self.overflow_work or is_large(record)
 
     cdef OwnedKey _shadow(self, const char* record, Source* source) noexcept nogil:
         cdef Shadow* shadow = open_shadow(big_value(record), &self._shadow_bytes)
@@ -486,7 +487,7 @@ cdef class KeySnapshot:
             self._current.table = NULL
             while self._current.record != NULL and occasion != WILL_BE_FREED:
                 self._continue_value()
-        elif (occasion == WILL_BE_FREED or not is_big(record)) and (self._forced_work > OVERFLOW_WORK or is_large(record)):
+        elif (occasion == WILL_BE_FREED or not is_big(record)) and (self._forced_work >= self.overflow_work or is_large(record)):
             removed = _own(record, <Source*> table.preserver, NULL)
             append(&self._removed, &removed, sizeof(removed))
         elif self._may_shadow(record):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
-from itertools import islice
+from itertools import islice, product
 from typing import Any
 
 import pytest
@@ -119,6 +119,8 @@ def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any],
         if rng.random() < 0.05:
             some.append(mixture.large_value() or [filling(rng, b"")])
         snapshot, pace = Stepped(node, as_commands=rng.random() < 0.25), rng.choice((0, 0, 1, 3))
+        if rng.random() < 0.3:
+            snapshot.keys.overflow_work = 0
         for step in some:
             for _ in range(pace):
                 snapshot.step()
@@ -194,10 +196,12 @@ INDIRECT_CHANGES = {
 @pytest.mark.parametrize("case", INDIRECT_CHANGES)
 def test_a_key_is_preserved_when(node: Node, client: Any, case: str) -> None:
     setup, change = INDIRECT_CHANGES[case]
-    for is_begun in (False, True):
+    for is_begun, overflows in product((False, True), repeat=2):
         for line in ("FLUSHALL", *setup):
             client.call(*line.split())
         snapshot = Stepped(node)
+        if overflows:
+            snapshot.keys.overflow_work = 0
         if is_begun:
             snapshot.step()
         node.clock.now_ms += 5
