@@ -7,8 +7,8 @@ same out of turn. So each key is encoded once.
 
 The walk writes a big value in steps. The key stays pending until the last one, so that `preserve` can finish it.
 Nothing may interrupt a value in the output, so keys that are preserved meanwhile are *set aside*, to follow it.
-One request may remove or change far more than the output has room for, and encoding can multiply a key's size. Such keys
-are kept as they are until their turn, or get a shadow, as if they were large.
+One request, or expiry, may change far more than the output has room for, and encoding can multiply a key's size. Such
+keys are kept as they are until their turn, or get a shadow, as if they were large.
 
 A large collection gets a *shadow* instead (shadows.pyx), when the walk or a write first comes to it. Its key is then no
 longer pending, and the shadow is encoded before the walk goes on. Writes wait for it only while the shadows keep more
@@ -130,8 +130,7 @@ cdef class KeySnapshot:
     cdef bint _is_cancelled, _has_missed_change
     cdef readonly bint is_frozen
     cdef readonly size_t key_count, keys_done
-    cdef public Py_ssize_t room_bytes, shadow_bytes_max
-    cdef public size_t overflow_work
+    cdef public Py_ssize_t room_bytes, shadow_bytes_max, overflow_work
 
     def __init__(self, databases, Encoder encoder not None, slots=None, bint is_frozen=False):
         cdef list filled = [each for each in databases if each.count]
@@ -229,7 +228,10 @@ cdef class KeySnapshot:
         return is_full
 
     cdef inline bint _is_full(self) noexcept nogil:
-        return <Py_ssize_t> (self._main.out.size + self._aside.out.size) > self.room_bytes
+        return self._excess_bytes() > 0
+
+    cdef inline Py_ssize_t _excess_bytes(self) noexcept nogil:
+        return <Py_ssize_t> (self._main.out.size + self._aside.out.size) - self.room_bytes
 
     @property
     def memory_bytes(self):
@@ -422,13 +424,16 @@ cdef class KeySnapshot:
         entry[0] ^= MARK
         return self._shadow(record_at(entry), source)
 
+    cdef inline bint _overflows(self) noexcept nogil:
+        return max(<Py_ssize_t> self._forced_work, self._excess_bytes()) >= self.overflow_work
+
     cdef inline bint _has_shadow_room(self) noexcept nogil:
         return peek_int64(&self._shadow_bytes) < self.shadow_bytes_max
 
     cdef inline bint _may_shadow(self, const char* record) noexcept nogil:
         if not is_big(record) or not self._has_shadow_room() or not can_shadow(big_value(record)):
             return False
-        return self._forced_work >= self.overflow_work or is_large(record)
+        return self._overflows() or is_large(record)
 
     cdef OwnedKey _shadow(self, const char* record, Source* source) noexcept nogil:
         cdef Shadow* shadow = open_shadow(big_value(record), &self._shadow_bytes)
@@ -487,7 +492,7 @@ cdef class KeySnapshot:
             self._current.table = NULL
             while self._current.record != NULL and occasion != WILL_BE_FREED:
                 self._continue_value()
-        elif (occasion == WILL_BE_FREED or not is_big(record)) and (self._forced_work >= self.overflow_work or is_large(record)):
+        elif (occasion == WILL_BE_FREED or not is_big(record)) and (self._overflows() or is_large(record)):
             removed = _own(record, <Source*> table.preserver, NULL)
             append(&self._removed, &removed, sizeof(removed))
         elif self._may_shadow(record):

@@ -209,6 +209,17 @@ def test_a_key_is_preserved_when(node: Node, client: Any, case: str) -> None:
         assert not snapshot.differences()
 
 
+def test_keys_that_expire_are_not_encoded_far_beyond_the_room(node: Node, client: Any) -> None:
+    for number in range(100):
+        client.call("SET", number, "v" * 100, "PX", 1)
+    snapshot = Stepped(node)
+    snapshot.keys.room_bytes = -snapshot.keys.overflow_work  # the reader has stalled
+    node.clock.now_ms += 100
+    node.cron.expire(60)
+    assert client.call("DBSIZE") == snapshot.keys.keys_done == 0
+    assert not snapshot.differences()
+
+
 def test_fields_of_a_large_hash_without_a_shadow_are_hidden_until_the_snapshot_has_it(
     node: Node, client: Any
 ) -> None:
