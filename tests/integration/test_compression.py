@@ -277,23 +277,36 @@ def test_strings_that_were_never_compressed_stay_plain_above_maxmemory() -> None
         assert "compressed_strings" not in connect(node).info()
 
 
-def test_pages_of_rare_layouts_fit_again_after_a_restart() -> None:
-    """The first dictionary has every layout. A random sample would mostly repeat the common one."""
+def restart_with_pages(node: Node, tokens: int) -> redis.Redis:
+    """The first dictionary has every layout. A random sample would mostly have the common one, or tokens."""
     rng = random.Random(0)
     layouts = [rng.randbytes(1500).hex() for _ in range(16)]
     order = [number // 8 for number in range(128)] + rng.choices(range(16), [30] + [1] * 15, k=3000)
+    with (client := connect(node)).pipeline(transaction=False) as pipeline:
+        for number, layout in enumerate(order):
+            page = layouts[layout] + rng.randbytes(100).hex()
+            pipeline.restore(key(number), 0, dump_payload(page.encode(), compress=False))
+        pipeline.execute()
+    client.delete(*map(key, range(1, 128)))
+    at_rest(client)
+    fill(client, range(4000, 4000 + tokens), lambda _: rng.randbytes(100).hex().encode())
+    limit_bytes = counted_bytes(client.info()) + 200_000
+    client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+    client.config_rewrite()
+    node.restart()
+    return connect(node)
+
+
+def test_pages_of_rare_layouts_fit_again_after_a_restart() -> None:
     with Node(config=ON) as node:
-        with (client := connect(node)).pipeline(transaction=False) as pipeline:
-            for number, layout in enumerate(order):
-                page = layouts[layout] + rng.randbytes(100).hex()
-                pipeline.restore(key(number), 0, dump_payload(page.encode(), compress=False))
-            pipeline.execute()
-        client.delete(*map(key, range(1, 128)))
-        limit_bytes = counted_bytes(at_rest(client)) + 200_000
-        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
-        client.config_rewrite()
-        node.restart()
-        assert_fits(connect(node), 3001)
+        assert_fits(restart_with_pages(node, tokens=0), 3001)
+
+
+def test_pages_among_tokens_fit_again_after_a_restart() -> None:
+    with Node(config=ON) as node:
+        client = restart_with_pages(node, tokens=8000)
+        wait_until(lambda: not (info := client.info())["loading"] and counted_bytes(info) < info["maxmemory"])
+        assert client.dbsize() == 11_001
 
 
 def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> None:

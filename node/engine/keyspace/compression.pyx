@@ -4,7 +4,8 @@
 Commands run between a walk's slices, so it keeps positions and no pointers. It may miss a key, which the next walk finds.
 """
 
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint16_t, uint64_t
+from libc.string cimport memcpy
 
 from node.base.clock cimport now_ns
 from node.engine.core.buffer cimport Buffer, close
@@ -26,7 +27,9 @@ cdef enum:
     UNTIMED_STEPS = 64  # the clock is read after this many keys that need no work
     TRIAL_STRINGS = 512
     TRIAL_EVERY_WORK = 16 << 20
-    SKIPPED_SAMPLES_MAX = 1024
+    REPEATS_MAX = 1024  # among the skipped samples
+    SKIPPED_SAMPLES_MAX = 16384
+    FINGERPRINT_BITS = 15
     PROBES = 8  # in a sample
     PROBE_BYTES = 16
 
@@ -121,19 +124,36 @@ cdef bint _is_repeat(const Buffer* samples, size_t start) noexcept:
     return 2 * found >= PROBES
 
 
+cdef bint _is_stranger(uint16_t* fingerprints, const char* text, size_t size) noexcept:
+    """Whether the text has little in common with the earlier ones. It adds every eighth word, chosen by its hash."""
+    cdef size_t at, count = 0, found = 0
+    cdef uint64_t word
+    cdef uint16_t* known
+    for at in range(sizeof(word), size):
+        memcpy(&word, text + at - sizeof(word), sizeof(word))
+        word *= 0x9E3779B97F4A7C15ULL
+        if not word >> 61:
+            known = &fingerprints[word >> (61 - FINGERPRINT_BITS)]
+            count, found = count + 1, found + (known[0] == <uint16_t> (word >> 30))
+            known[0] = <uint16_t> (word >> 30)
+    return 8 * found < count
+
+
 cdef class DictionaryTrial(Walk):
     """Samples a new dictionary, and compares it with the current one, or with none, on further samples.
 
     All keys are equally likely, old and new. So the data ends up in about the same memory, in whichever order it arrives.
-    But few long samples fit, and chance decides which kinds of values they cover. A trial that `is_varied` skips repeats.
+    But few long samples fit, and chance decides which kinds of values they cover. A trial that `is_varied` skips repeats,
+    and *strangers*, such as tokens, which would help no other value.
     """
 
     cdef uint64_t _random
     cdef size_t[SLOTS] _keys_up_to  # and including each slot
+    cdef uint16_t[1 << FINGERPRINT_BITS] _fingerprints
     cdef Buffer _samples
     cdef Dictionary* _candidate
     cdef int64_t _generation  # at the start
-    cdef size_t _draws_left, _skips_left, _count, _current_bytes, _candidate_bytes
+    cdef size_t _draws_left, _skips_left, _repeats, _count, _current_bytes, _candidate_bytes
 
     def __init__(self, parts, uint64_t seed, bint is_varied):
         super().__init__(parts)
@@ -174,7 +194,7 @@ cdef class DictionaryTrial(Walk):
             return False
         if self._candidate == NULL:
             add_sample(&self._samples, text, size)
-            if self._skips_left and _is_repeat(&self._samples, start):
+            if self._skips_left and self._adds_little(start):
                 self._samples.size, self._skips_left = start, self._skips_left - 1
             if self._samples.size >= dictionary_bytes():
                 self._candidate = new_dictionary(&self._samples)
@@ -187,6 +207,14 @@ cdef class DictionaryTrial(Walk):
         self._count += 1
         self._is_done |= self._count == TRIAL_STRINGS
         return True
+
+    cdef bint _adds_little(self, size_t start) noexcept:
+        """For the last sample, which begins at `start`."""
+        if _is_stranger(self._fingerprints, self._samples.start + start, self._samples.size - start):
+            return True
+        cdef bint is_repeat = self._repeats < REPEATS_MAX and _is_repeat(&self._samples, start)
+        self._repeats += is_repeat
+        return is_repeat
 
     def decide(self, double share):
         """Adopts the new dictionary if it has needed less than this share of the bytes."""
