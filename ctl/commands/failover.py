@@ -104,6 +104,7 @@ def command(
     if mode == "graceful":
         require_complete(snapshot, planned.replica.node_id)
         notes = _compare(where, snapshot, planned, timeout, as_json=as_json)
+        require_complete(run(lambda: look(where)), planned.replica.node_id)  # that may have taken minutes
     else:
         if (
             not as_json

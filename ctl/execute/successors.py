@@ -21,6 +21,7 @@ from ctl.plan.steps import Note, OnEvent, PlanError
 from ctl.snapshot import ClusterSnapshot, Member
 
 NO_COMPARISON = "SHOAL_TRUST_REPLICAS"
+HOW_TO_SKIP = f"{NO_COMPARISON}=1 skips the comparison"
 _IGNORES_LIMIT = "replica-ignore-maxmemory"
 
 
@@ -54,7 +55,7 @@ class SuccessorCheck:
             if has_skipped(replica):
                 require_complete(snapshot, replica.node_id)
             if difference := await self.difference(snapshot, replica):
-                raise PlanError(difference, f"It must not take over. {COPY_AGAIN}")
+                raise PlanError(difference, f"It must not take over. {COPY_AGAIN} {HOW_TO_SKIP}.")
 
     async def difference(self, snapshot: ClusterSnapshot, replica: Member) -> str:
         """Empty if none is found."""

@@ -136,7 +136,6 @@ class WatchedChange:
         context.renew_ids = True  # a removed node is a spare, which may be needed at once
         context.delete_first = True  # once forgotten, its files would look like those that an operator keeps
         impatient = replace(self._where, timeout_s=self._stall_s)
-        await impatient.require_successors(self._snapshot, self._change.steps, self._on_event)
         directory = self._where.journals[0]
         remove_stale(directory)
         journal = Journal.create(directory, self._change)
@@ -147,6 +146,7 @@ class WatchedChange:
             with as_ctl_errors():
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._watch, runner, objection)
+                    await impatient.require_successors(self._snapshot, self._change.steps, self._on_event)
                     await runner.complete(runner.forward)
                     nursery.cancel_scope.cancel()
         finally:

@@ -106,14 +106,17 @@ def _entries(stream: Stream) -> Iterator[StreamEntry]:
 
 def _stream(stream: Stream, now_ms: int) -> ValueSummary:
     """Redis propagates neither that a consumer has read its pending entries again nor, depending on the
-    version, a group's read counter or a consumer that has received nothing. So these are inexact.
+    version, a group's read counter or a consumer that has received nothing. Nor does it always propagate
+    that DELREF has removed the pending ID of a deleted entry. So these are inexact.
     """
     groups = 0
     counters = digest([(stream.entries_added, max(stream.max_deleted_id, 1))])  # XSETID cannot restore 0-0
     for name, group in stream.groups.items():
-        owners = digest((id, each.consumer or b"") for id, each in group.pending.items())
+        owners = digest((id, each.consumer or b"") for id, each in group.pending.items() if id in stream)
         groups += digest([(name, group.last_id, owners)])
-        deliveries = digest((id, each.time_ms, each.times) for id, each in group.pending.items())
+        deliveries = digest(
+            (id, each.consumer or b"", each.time_ms, each.times) for id, each in group.pending.items()
+        )
         counters += digest([(name, group.entries_read, deliveries, digest(filter(None, group.consumers)))])
     if (producers := stream.producers) is not None:
         counters += digest({(producers.duration_s, producers.most)} - {_NO_IDMP_SETTINGS})

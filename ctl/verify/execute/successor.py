@@ -5,7 +5,7 @@ from __future__ import annotations
 from ctl.backup.plan.backup import TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.execute.successors import ReplicaVerdict, SuccessorCheck
+from ctl.execute.successors import HOW_TO_SKIP, ReplicaVerdict, SuccessorCheck
 from ctl.plan.steps import Waiting
 from ctl.snapshot import Member
 from ctl.text import count
@@ -14,7 +14,7 @@ from ctl.verify.execute.run import replica_caught_up, settle
 from ctl.verify.execute.side import open_server
 from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
-from node.resp.client import LinkError
+from node.resp.stream import TimedOut
 
 PAUSE_S = 1.0
 QUIET_S = 1.0
@@ -37,7 +37,8 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
 
     def show(done: TransferProgress) -> None:
         if done.elapsed_s > QUIET_S:
-            check.on_event(Waiting(f"{done.title}: {done.keys:,} of {done.keys_total:,} keys", may_last=True))
+            text = f"{done.title}: {done.keys:,} of {done.keys_total:,} keys ({HOW_TO_SKIP})"
+            check.on_event(Waiting(text, may_last=True))
 
     def is_unreadable(db: int, key: bytes) -> bool:
         return not (db and has_unsharded) and key_slot(key) not in readable
@@ -57,8 +58,9 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
             await comparison.run(show, f"comparing {replica.name} with its primary")
             await settle(comparison, PAUSE_S if check.may_pause else None)
         except CtlError as error:
-            if isinstance(error, _LagError) or isinstance(error.__cause__, LinkError):
+            if isinstance(error, _LagError) or isinstance(error.__cause__, TimedOut):
                 raise
+            await caught_up()  # a node that still answers may have hung up on a large reply
             doubt = error.text.rstrip(".")
     if report.undecided:
         doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,6 +15,7 @@ from redis import Redis
 
 from ctl.backup.execute.take import BackupRequest, plan_backup
 from ctl.execute.fleet import Credentials
+from ctl.execute.successors import ReplicaVerdict
 from programs import program
 from small_clusters import Create, half_move, send
 from waiting import TIMEOUT_S, wait_until
@@ -154,3 +156,67 @@ def test_redis_does_not_fail_over_while_a_slot_is_half_moved(ctl: Any, create: C
     said = ctl("failover", str(port + 1), status=None)
     assert "ASK" in ctl("call", "GET", "a", status=1), "its owner would deny that the key exists"
     assert "half-moved slot" in said
+
+
+def test_the_operator_learns_how_to_skip_the_comparison(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.verify.execute.successor.QUIET_S", -1)
+    port = create(2, 1, "--server", program("redis-server"))
+    skip_unnoticed(ctl, port, "APPEND a !")
+    waiting, refusal = ctl("failover", str(port), status=1).split("differs from")
+    assert "SHOAL_TRUST_REPLICAS=1" in waiting
+    assert "SHOAL_TRUST_REPLICAS=1" in refusal
+
+
+def test_a_limit_on_replies_prevents_no_failover(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    send(port, f"SET large {secrets.token_hex(1 << 20)}")
+    wait_for_sync(port, port + 1)
+    ctl("call", "CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
+    [note] = ctl.json("failover", str(port))["notes"]
+    assert "was not fully compared" in note
+
+
+@pytest.mark.needs("redis-8/redis-server")
+def test_a_pending_id_without_an_entry_prevents_no_failover(ctl: Any, create: Create) -> None:
+    """Redis does not propagate this XDELEX."""
+    port = create(2, 1, "--server", program("redis-8/redis-server"))
+    wait_for_sync(port, port + 1)
+    send(port, "XADD s 1 a b", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XDEL s 1")
+    send(port, "XDELEX s DELREF IDS 1 1")
+    ctl("failover", str(port))
+
+
+def test_a_failover_looks_again_after_the_comparison(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def compare(*_: object) -> ReplicaVerdict:
+        half_move(port + 1, port)
+        return ReplicaVerdict("", "")
+
+    monkeypatch.setattr("ctl.verify.execute.successor.compare_replica", compare)
+    port = create(4, 1, "--server", program("redis-server"))
+    said = ctl("failover", str(port + 1), status=None)
+    assert "ASK" in ctl("call", "GET", "a", status=1), "its owner would deny that the key exists"
+    assert "half-moved slot" in said
+
+
+def test_resume_compares_again(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    wait_for_sync(port, port + 1)
+    ctl("upgrade", "--restart-command", "false", "--yes", status=1)
+    skip_unnoticed(ctl, port, "APPEND a !")
+    assert "differs from its primary" in ctl("resume", "--yes", status=1)
+
+
+def test_the_autopilot_promotes_no_replica_that_differs(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    skip_unnoticed(ctl, port, "APPEND a !")
+    (shape := tmp_path / "shape.toml").write_text(
+        f'shards = 1\nreplicas = 0\nnodes = ["127.0.0.1:{port + 1}"]'
+    )
+    for mode in ("--dry-run", "--once"):
+        said = ctl("autopilot", str(shape), f"--addr=127.0.0.1:{port}", mode, "--yes", status=1)
+        assert "differs from its primary" in " ".join(said.split())
+    assert send(port, "GET a") == "kept!"

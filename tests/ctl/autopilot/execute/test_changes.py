@@ -16,6 +16,7 @@ from ctl.execute.context import ChangeContext
 from ctl.execute.fleet import Credentials
 from ctl.execute.journal import Journal, unfinished
 from ctl.execute.lock import LockedError
+from ctl.execute.successors import SuccessorCheck
 from ctl.plan.change import Attach, Change, Failover, Move, Restart, Roster, SetVoters, Start
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
@@ -39,7 +40,7 @@ def change(before: ClusterSnapshot) -> Change:
 def run(before: ClusterSnapshot, change: Change, monkeypatch: pytest.MonkeyPatch) -> Any:
     """Runs a step that takes 100 s, while the cluster looks like `now`."""
 
-    async def run(now: ClusterSnapshot, reason: str = "") -> None:
+    async def run(now: ClusterSnapshot, reason: str = "", change: Change = change) -> None:
         async def gather(*_: object, **__: object) -> ClusterSnapshot:
             return now
 
@@ -49,7 +50,7 @@ def run(before: ClusterSnapshot, change: Change, monkeypatch: pytest.MonkeyPatch
         monkeypatch.setattr("ctl.execute.deployment.gather", gather)
         monkeypatch.setattr("ctl.execute.steps.do", lambda *_: trio.sleep(100))
         context = ChangeContext(WHERE.deployment(), (), change.roster, None, 10, lambda: None, print)
-        await WatchedChange(WHERE, before, change, print).run(context, objection)
+        await WatchedChange(replace(WHERE, compare=print), before, change, print).run(context, objection)
 
     return run
 
@@ -71,6 +72,21 @@ async def test_a_failure_or_a_pause_stops_a_change(
         await run(clusters.build(*clusters.three_shards(), edit={("b", "a"): {"flags": {"fail"}}}))
     with pytest.raises(OvertakenError, match="paused"):
         await run(before, "paused")
+
+
+async def test_a_long_comparison_is_no_stall_but_yields_to_a_pause(
+    run: Any, before: ClusterSnapshot, change: Change, monkeypatch: pytest.MonkeyPatch, autojump_clock: object
+) -> None:
+    async def difference(*_: object) -> str:
+        await trio.sleep(100)
+        return "it differs"
+
+    monkeypatch.setattr(SuccessorCheck, "difference", difference)
+    failover = replace(change, steps=(Failover(before.replicas[0].node_id),))
+    with pytest.raises(CtlError, match="it differs"):
+        await run(before, "", failover)
+    with pytest.raises(OvertakenError, match="paused"):
+        await run(before, "paused", failover)
 
 
 async def test_a_change_does_not_wait_for_a_node_that_most_suspect(
