@@ -319,6 +319,7 @@ class ChangeRunner:
         self._on_event = on_event
         self._done = set(found.done) if found else set()
         self._begun = set(found.begun) if found else set()
+        self._settings = found.settings if found else {}
         self._users = found.users if found else {}
         self._begun_earlier = frozenset(self._begun)
         self._undone: set[int] = set()
@@ -430,6 +431,8 @@ class ChangeRunner:
         started = self._begin([number], title)
         self._context.recorded_users = self._users.get(number)
         self._context.record_users = partial(self._journal.users, number)
+        self._context.recorded_settings = self._settings.get(number)
+        self._context.record_settings = partial(self._journal.settings, number)
         undone = undo_of(step) if backward else None
         if undone is not None:
             await steps.undo(self._context, step, undone)

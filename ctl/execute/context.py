@@ -22,7 +22,7 @@ from ctl.execute.local.save_state import keeping_edits
 from ctl.execute.lock import Lock
 from ctl.plan.change import Roster
 from ctl.plan.passwords import DEFAULT, NODES
-from ctl.plan.rolling import FormerUsers
+from ctl.plan.rolling import FormerSettings, FormerUsers
 from ctl.plan.steps import Waiting
 from ctl.snapshot import Address, ClusterSnapshot, Member
 
@@ -42,6 +42,7 @@ class ChangeContext:
     With `renew_ids`, a removed node gets a new id, since the members refuse its old one for a minute.
     With `delete_first`, a local node that leaves is deleted before it is forgotten, which cannot be undone.
     `record_users` writes to the journal for the current step; `recorded_users` is what an earlier run wrote.
+    The same holds for settings, whose record is cleared with None.
     """
 
     deployment: Deployment
@@ -66,6 +67,8 @@ class ChangeContext:
     delete_first: bool = False
     record_users: Callable[[FormerUsers], None] = lambda _: None
     recorded_users: FormerUsers | None = None
+    record_settings: Callable[[FormerSettings | None], None] = lambda _: None
+    recorded_settings: FormerSettings | None = None
     shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
 

@@ -6,6 +6,7 @@ only in memory. The functions return notes, and raise CtlError.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
@@ -20,12 +21,15 @@ from ctl.execute.restart import run_id_of
 from ctl.execute.settings import readable_settings
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
 from ctl.inspection import PAUSE_USER
-from ctl.plan.findings.drift import OWN, is_alias
-from ctl.plan.rolling import FormerUsers
+from ctl.plan.capacity import Capacity
+from ctl.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
+from ctl.plan.rolling import FormerSettings, FormerUsers
 from ctl.plan.users import Users, shared
-from ctl.snapshot import Address, Member
-from node.resp.client import ReplyError
+from ctl.snapshot import Address, Member, NodeView, server_name
+from ctl.text import quoted
+from node.resp.client import LinkError, ReplyError
 
+_LIMITS = ("maxmemory", "maxmemory-policy")
 _NO_SETTINGS = ("requirepass", "cluster-last-backup", "cluster-archived-until")
 """The default user's rules override the first, and ctl keeps times in the others."""
 
@@ -81,6 +85,59 @@ def require_same_file(node: str, written: str, loaded: str, then: str) -> None:
             "If data is missing, start the node from that copy, with its former settings. "
             f"Then make the files of all nodes match their running settings, and {then}.",
         )
+
+
+def former_values(view: NodeView, former: FormerSettings, now: Mapping[str, str]) -> str:
+    """Lists what the changed settings were. Another version has other defaults, so only grave ones count."""
+    is_same = server_name(former.info) == server_name(view.info)
+    names = (name for name in changed_settings(former.values, now) if is_same or GRAVE.fullmatch(name))
+    return ", ".join(
+        f"{n} {'(not shown)' if SECRET.fullmatch(n) else quoted(former.values[n])}" for n in names
+    )
+
+
+async def prevent_evictions(fleet: Fleet, node: Address, former: FormerSettings) -> bool:
+    """Restores the node's limits if the new ones would evict its data, and returns whether it did."""
+    now, before = await readable_settings(fleet, node, "maxmemory*"), Capacity.of(node, former.info)
+    if not {*_LIMITS} & {*changed_settings(former.values, now)}:
+        return False
+    limit_bytes = int(now["maxmemory"])
+    if now["maxmemory-policy"] == "noeviction" or not 0 < limit_bytes < before.used_bytes:
+        return False
+    commands = [("CONFIG", "SET", name, former.values[name]) for name in _LIMITS]
+    with suppress(LinkError):
+        return await fleet.pipeline(node, commands) == [b"OK"] * len(commands)
+    return False
+
+
+def require_same_data(
+    view: NodeView, former: FormerSettings, now: Mapping[str, str], *, was_limited: bool
+) -> None:
+    """Raises CtlError if its new settings may have cost a shard's only node data, or may cost the next one.
+
+    It `was_limited` if `prevent_evictions` has stepped in.
+    """
+    files = [loaded_file([*each.items()]) for each in (former.values, now)]
+    if _lasting_keys(view.info) < _lasting_keys(former.info):  # otherwise the files have moved along
+        files = [f"{files[0]} in {former.values.get('dir')}", f"{files[1]} in {now.get('dir')}"]
+    require_same_file(str(view.address), files[0], files[1], "resume")
+    text = f"{view.address} restarted with another maxmemory or policy"
+    remedy = "the files of all nodes match their running settings, and resume."
+    is_changed = was_limited or {*_LIMITS} & {*changed_settings(former.values, now)}
+    if is_changed and int(view.info.get("evicted_keys", 0)):
+        raise CtlError(
+            f"{text}, and has evicted keys",
+            "Copy its data files now, and start it from that copy with its former settings. "
+            f"Then make {remedy}",
+        )
+    if was_limited:
+        raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
+
+
+def _lasting_keys(info: Mapping[str, str]) -> int:
+    """The number of keys without a TTL."""
+    counts = (re.match(r"keys=(\d+),expires=(\d+)", text) for text in info.values())
+    return sum(int(each[1]) - int(each[2]) for each in counts if each)
 
 
 async def _restore_settings(fleet: Fleet, node: Address, before: Mapping[str, str]) -> list[str]:

@@ -6,6 +6,7 @@ Each line is a JSON document, written and fsync'd before the action that it name
     {"kind": "begin", "step": 3}                    before a step
     {"kind": "slots", "step": 3, "slots": […]}      before a group of slots is opened
     {"kind": "users", "step": 3, "own": {…}, …}     before a command restarts a node; see `FormerUsers`
+    {"kind": "settings", "step": 3, "values": …}    likewise; again without values once they are checked
     {"kind": "done", "step": 3}                     all nodes agree on the step's result
     {"kind": "direction", "word": "rollback"}       from here on the steps are undone
 
@@ -42,7 +43,7 @@ from ctl.snapshot import ClusterSnapshot
 if TYPE_CHECKING:
     from ctl.plan.change import Change
     from ctl.plan.change_file import Json
-    from ctl.plan.rolling import FormerUsers
+    from ctl.plan.rolling import FormerSettings, FormerUsers
 
 FORMAT = 1
 AUTOPILOT = "autopilot"
@@ -94,8 +95,8 @@ def _temporary_directory() -> Path | None:
 class UnfinishedChange:
     """An unfinished change: its plan, the started and the finished steps, and whether it was rolling back.
 
-    `path` is None when there is no journal, and open slots were found instead. `users` is by step, for
-    the restarts that were interrupted.
+    `path` is None when there is no journal, and open slots were found instead. `users` and `settings` are
+    by step, for the restarts that were interrupted.
     """
 
     path: Path | None
@@ -104,6 +105,7 @@ class UnfinishedChange:
     done: frozenset[int]
     rolling_back: bool
     users: Mapping[int, FormerUsers] = field(default_factory=dict)
+    settings: Mapping[int, FormerSettings] = field(default_factory=dict)
 
     @property
     def rests(self) -> bool:
@@ -172,6 +174,9 @@ class Journal:
     def users(self, step: int, users: FormerUsers) -> None:
         run_id, own, shared = users
         self._write({"kind": "users", "step": step, "run_id": run_id, "own": {**own}, "shared": {**shared}})
+
+    def settings(self, step: int, former: FormerSettings | None) -> None:
+        self._write({"kind": "settings", "step": step, **(former._asdict() if former else {})})
 
     def done(self, step: int) -> None:
         self._write({"kind": "done", "step": step})
@@ -270,7 +275,9 @@ def read(path: Path) -> UnfinishedChange | None:
         change = change_of(head["plan"])
         begun, done = _numbers(rest, "begin"), _still_done(rest)
         directions = [r["word"] for r in rest if r["kind"] == "direction"]
-        return UnfinishedChange(path, change, begun, done, directions[-1:] == ["rollback"], _users(rest))
+        return UnfinishedChange(
+            path, change, begun, done, directions[-1:] == ["rollback"], _users(rest), _settings(rest)
+        )
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -309,6 +316,21 @@ def _users(records: Iterable[Mapping[str, Json]]) -> dict[int, FormerUsers]:
                 found[step] = FormerUsers(str(record["run_id"]), *rules)
             case {"kind": "users"}:
                 raise ValueError("a record of users is incomplete")
+    return found
+
+
+def _settings(records: Iterable[Mapping[str, Json]]) -> dict[int, FormerSettings]:
+    """The settings that nodes have yet to be checked against, by step."""
+    from ctl.plan.rolling import FormerSettings  # as above
+
+    found: dict[int, FormerSettings] = {}
+    for record in records:
+        match record:
+            case {"kind": "settings", "step": int(step), "values": dict(values), "info": dict(info)}:
+                texts = ({name: str(text) for name, text in each.items()} for each in (values, info))
+                found[step] = FormerSettings(*texts)
+            case {"kind": "settings" | "done", "step": int(step)}:
+                found.pop(step, None)
     return found
 
 

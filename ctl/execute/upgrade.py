@@ -20,8 +20,14 @@ import trio
 
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext
-from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.former_state import add_unsaved_users, changed_settings, require_same_file, restore_users
+from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
+from ctl.execute.former_state import (
+    add_unsaved_users,
+    former_values,
+    prevent_evictions,
+    require_same_data,
+    restore_users,
+)
 from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
@@ -39,17 +45,18 @@ from ctl.execute.local.node_files import (
 from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
-from ctl.execute.restart import RestartCommand
+from ctl.execute.restart import RestartCommand, run_id_of
 from ctl.execute.rolling import out_of_service, unwell
 from ctl.execute.settings import current_settings, readable_settings
 from ctl.execute.users import reported_users, users_of
 from ctl.plan.bus_contact import STEADY_S, BusContact
 from ctl.plan.change import Change, Restart
 from ctl.plan.failover import lacking
-from ctl.plan.findings.drift import GRAVE
+from ctl.plan.findings.drift import SECRET
 from ctl.plan.findings.stopped import NOT_RUNNING
 from ctl.plan.rolling import (
     PERSISTENCE,
+    FormerSettings,
     FormerUsers,
     outage,
     require_no_skips,
@@ -124,8 +131,10 @@ class _NodeUpgrade:
         member = snapshot.member(self._step.node)
         if member is None:
             raise CtlError(f"{self._name} is no longer a member", "Make the plan again.")
-        only_copy = ""
         if member.view is not None:
+            former = self._context.recorded_settings
+            if former and former.info.get("run_id") != member.view.info.get("run_id"):
+                await self._check_settings(former, snapshot)
             if self._has_it(member):
                 after = await self._until_believed(BusContact(self._step.node))
                 if self._context.recorded_users:
@@ -142,7 +151,7 @@ class _NodeUpgrade:
             if self._step.server:
                 await self._keep()
                 self._files().forget()  # a killed ctl may have left some, which a revert would load
-            only_copy = await self._secure_only_copy(snapshot)
+            await self._secure_only_copy(snapshot)
         else:
             users = await self._former_users(snapshot)
             if self._step.server:
@@ -153,7 +162,7 @@ class _NodeUpgrade:
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
         ):
-            after = await (self._by_ctl() if self._step.server else self._by_command(member, only_copy))
+            after = await (self._by_ctl() if self._step.server else self._by_command(member))
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
@@ -198,15 +207,15 @@ class _NodeUpgrade:
         for note in await save_state(cluster, [node], self._context.fleet):
             self._context.note(note)
 
-    async def _secure_only_copy(self, snapshot: ClusterSnapshot) -> str:
-        """Returns the `loaded_file` of a shard's only node, and "" for any other node.
+    async def _secure_only_copy(self, snapshot: ClusterSnapshot) -> None:
+        """Prepares the restart of a shard's only node.
 
         Settings and replicas may have changed since the plan. Raises RevertedError if data would be lost,
         or if the plan did not have this outage.
         """
         member = snapshot.member(self._step.node)
         if member is None or member.view is None or not without_replica(snapshot, [member]):
-            return ""
+            return
         if len(self._context.roster.shard_of(member.node_id)) > 1:
             raise RevertedError(
                 outage(member),
@@ -224,7 +233,6 @@ class _NodeUpgrade:
         elif settings.get("appendonly") == "no":
             self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
             await save_data(self._context.fleet, member.view.address)
-        return written
 
     async def _former_users(self, snapshot: ClusterSnapshot) -> Users:
         """The users that the node must have after its restart; empty if they are unknown.
@@ -371,37 +379,59 @@ class _NodeUpgrade:
 
     # Restart by the operator's command
 
-    async def _by_command(self, member: Member, only_copy: str) -> ClusterSnapshot:
-        step = self._step
-        restarter = RestartCommand(step.command, self._context.fleet, self._context.timeout_s)
-        before = await self._settings(member)
-        self._context.say(f"restart {self._name}")
-        await restarter.stop(member)
-        await restarter.start(member)
-        after = await self._until_believed(BusContact(step.node))
-        now = await self._settings(after.member(step.node))
-        if changed := [*filter(GRAVE.fullmatch, changed_settings(before, now))]:
-            self._context.note(f"{self._name} restarted with other values of {', '.join(changed)}.")
-        if only_copy:
-            loaded = loaded_file([*(await self._persistence(after)).items()])
-            require_same_file(self._name, only_copy, loaded, "resume")
-            if {"maxmemory", "maxmemory-policy"} & {*changed}:
-                self._require_no_evictions(after)
+    async def _by_command(self, member: Member) -> ClusterSnapshot:
+        step, context = self._step, self._context
+        restarter = RestartCommand(step.command, context.fleet, context.timeout_s)
+        former, was_limited = context.recorded_settings, False
+        if member.view is not None:
+            former = FormerSettings(await self._settings(member), {**member.view.info})
+            public = {name: value for name, value in former.values.items() if not SECRET.fullmatch(name)}
+            context.record_settings(former._replace(values=public))
+
+        async def guard(former: FormerSettings) -> None:
+            """Runs beside the command, which may return only after the node has loaded and evicted."""
+            nonlocal was_limited
+            assert member.address is not None, "it has answered"
+            async with Fleet(context.fleet.credentials) as fleet:
+                while await run_id_of(fleet, member) in ("", former.info.get("run_id")):
+                    await trio.sleep(local.READY_EVERY_S)
+                with trio.CancelScope(shield=True):
+                    was_limited = await prevent_evictions(fleet, member.address, former)
+
+        context.say(f"restart {self._name}")
+        with as_ctl_errors():
+            async with trio.open_nursery() as nursery:
+                if former and member.line.slots and len(context.roster.shard_of(step.node)) == 1:
+                    nursery.start_soon(guard, former)
+                await restarter.stop(member)
+                await restarter.start(member)
+                after = await self._until_believed(BusContact(step.node))
+                nursery.cancel_scope.cancel()
+        if former:
+            await self._check_settings(former, after, was_limited=was_limited)
         self._check_version(after, "after the command")
         return after
 
-    def _require_no_evictions(self, snapshot: ClusterSnapshot) -> None:
+    async def _check_settings(
+        self, former: FormerSettings, snapshot: ClusterSnapshot, *, was_limited: bool = False
+    ) -> None:
+        """Reports what a restart has changed, once. A lost setting looks like an edit, so it stays."""
         member = snapshot.member(self._step.node)
-        if member and member.view and int(member.view.info.get("evicted_keys", 0)):
-            raise CtlError(
-                f"{self._name} restarted with another maxmemory or policy, and has evicted keys",
-                "Copy its data files now, and start it from that copy with its former settings. "
-                "Then make the files of all nodes match their running settings, and resume.",
+        assert member is not None, "it has answered"
+        assert member.view is not None, "it has answered"
+        is_alone = without_replica(snapshot, [member])
+        now = await self._settings(member) or (await self._persistence(snapshot) if is_alone else {})
+        self._context.record_settings(None)
+        if values := former_values(member.view, former, now):
+            self._context.note(
+                f"{self._name} restarted with other settings. If that was not intended, "
+                f"`ctl cluster set-config` restores what it had: {values}."
             )
+        if is_alone:
+            require_same_data(member.view, former, now, was_limited=was_limited)
 
-    async def _settings(self, member: Member | None) -> dict[str, str]:
-        view = member.view if member else None
-        return await readable_settings(self._context.fleet, view.address, "*") if view else {}
+    async def _settings(self, member: Member) -> dict[str, str]:
+        return await readable_settings(self._context.fleet, member.view.address, "*") if member.view else {}
 
     async def _persistence(self, snapshot: ClusterSnapshot) -> dict[str, str]:
         settings = await current_settings(self._context.fleet, snapshot, (*PERSISTENCE, *DATA_NAMES))

@@ -153,6 +153,13 @@ class FormerUsers(NamedTuple):
         return {name: rules for name, rules in self.own.items() if name not in deleted} | changed
 
 
+class FormerSettings(NamedTuple):
+    """A node's settings and INFO before a command restarts it."""
+
+    values: Mapping[str, str]
+    info: Mapping[str, str]
+
+
 def plan_upgrade(
     snapshot: ClusterSnapshot,
     nodes: Sequence[str],

@@ -1,0 +1,82 @@
+"""`upgrade --restart-command` starts a shard's only node with other settings."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from programs import program
+from small_clusters import Create, send
+
+SERVER = "redis-8/redis-server"
+pytestmark = [pytest.mark.extended, pytest.mark.needs(SERVER)]
+
+Upgrade = Callable[..., str]
+SMALL = "--maxmemory 8mb --maxmemory-policy allkeys-lru"
+
+
+@pytest.fixture
+def port(create: Create) -> Iterator[int]:
+    yield (port := create(1, 0, "--server", program(SERVER)))
+    subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
+
+
+@pytest.fixture
+def upgrade(ctl: Any, port: int) -> Upgrade:
+    def upgrade(options: str, then: str = "true", status: int = 1) -> str:
+        cli = f"{program('redis-cli')} -p {port}"
+        command = (
+            f"{cli} SHUTDOWN; {program(SERVER)} {ctl.directory}/{port}/node.conf --daemonize yes {options};"
+            f"until {cli} PING; do :; done; {then}"
+        )
+        where = (f"--addr=127.0.0.1:{port}", "--allow-outage", "--yes")
+        return " ".join(ctl("upgrade", *where, "--restart-command", command, status=status).split())
+
+    return upgrade
+
+
+def test_an_edit_stays_and_the_former_values_are_shown(upgrade: Upgrade, port: int) -> None:
+    send(port, "CONFIG SET timeout 77 slowlog-max-len 7 masterauth hidden")
+    said = upgrade(SMALL, status=0)
+    assert "slowlog-max-len 7, timeout 77" in said
+    assert "masterauth" in said
+    assert "hidden" not in said
+    assert send(port, "INFO")["maxmemory"] == 8 << 20
+
+
+def test_less_memory_stops_the_upgrade(upgrade: Upgrade, port: int) -> None:
+    send(port, "SETRANGE large 10000000 x")
+    said = upgrade(SMALL)
+    assert ("has evicted keys" in said) == bool(send(port, "INFO")["evicted_keys"])
+    assert "another maxmemory" in said
+
+
+def test_the_limit_is_restored_while_the_node_loads(upgrade: Upgrade, port: int) -> None:
+    send(port, *(f"SETRANGE {number} 10000 x" for number in range(1000)))
+    cli, slowly = f"{program('redis-cli')} -p {port}", "--loading-process-events-interval-bytes 1024"
+    hurry = (
+        f"until {cli} INFO | grep -E '^(maxmemory|loading):0'; do :; done; {cli} CONFIG SET key-load-delay 0"
+    )
+    assert "has evicted nothing" in upgrade(f"{SMALL} {slowly} --key-load-delay 30000", hurry)
+    assert len(send(port, "KEYS [0-9]*")) == 1000
+
+
+def test_resume_reports_another_data_file_once(ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path) -> None:
+    upgrade("--dbfilename other.rdb", f"! mkdir {tmp_path}/failed")
+    resume = ("resume", f"--addr=127.0.0.1:{port}", "--yes")
+    assert "instead of its snapshot" in ctl(*resume, status=1)
+    ctl(*resume)
+
+
+@pytest.mark.parametrize("has_data", [False, True])
+def test_another_directory_must_have_the_data(
+    ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path, has_data: bool
+) -> None:
+    for name in ("nodes.conf", "dump.rdb")[: 1 + has_data]:
+        (tmp_path / name).symlink_to(ctl.directory / str(port) / name)
+    said = upgrade(f"--dir {tmp_path}", status=int(not has_data))
+    assert ("may lack data" in said) != has_data
