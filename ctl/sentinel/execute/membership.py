@@ -7,6 +7,7 @@ from collections.abc import Iterable
 import trio
 
 from ctl.errors import CtlError, UnreachableError, UsageError
+from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import refused
 from ctl.execute.local import cluster as local
@@ -17,7 +18,7 @@ from ctl.execute.local.node_files import read_directives
 from ctl.execute.local.save_state import save_state
 from ctl.execute.settings import CONFIG, settings_of
 from ctl.execute.users import give_users, save, shared_users, users_of
-from ctl.inspection import parse_config
+from ctl.inspection import parse_config, parse_functions
 from ctl.plan.copy_users import Settings, other_settings
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.plan.users import shared
@@ -104,6 +105,7 @@ async def take_in(
     else:
         fleet = party.servers
         require_unused(snapshot, address, await _info(fleet, address))
+        await _require_no_own_library(fleet, address, watching.primary)
         await _share_users(fleet, snapshot, address)  # first: a retry leaves a replica alone
         primary = watching.primary
         login = await _replication_login(fleet, snapshot)
@@ -127,6 +129,16 @@ async def take_in(
             await save(fleet, address)
         except CtlError as error:
             on_event(Note(f"{address} has its role and users only until it restarts: {error.text}."))
+
+
+async def _require_no_own_library(fleet: Fleet, address: Address, primary: Address) -> None:
+    answers = await call_each(fleet, [address, primary], ("FUNCTION", "LIST"))
+    own, kept = ({*(parse_functions(each.reply) or ())} for each in answers)
+    if lost := own - kept:
+        raise CtlError(
+            f"{address} has the function library {min(lost)}, which it would lose",
+            "Load it on the primary, or remove it with FUNCTION DELETE.",
+        )
 
 
 async def _replication_login(fleet: Fleet, snapshot: SentinelSnapshot) -> dict[str, str]:

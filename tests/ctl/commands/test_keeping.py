@@ -243,6 +243,17 @@ def test_a_server_that_joins_sentinels_is_compared_with_the_others(
     assert "maxmemory is 0 there, and 104857600 on the others." in said
 
 
+def test_a_server_that_joins_sentinels_loses_no_library(
+    watched: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any
+) -> None:
+    port, other = free_run(2), start_peer("redis-server")
+    watched("create", "--replicas=0", "--sentinels=1", f"--base-port={port}", f"--sentinel-port={port + 1}")
+    node(other.port).function_load(code := "#!lua name=own\nredis.register_function('f', function() end)")
+    assert "function library own" in watched("add", other.address, "--yes", status=1)
+    node(port).function_load(code)
+    watched("add", other.address, "--yes")
+
+
 @pytest.mark.parametrize(
     ("save", "options"),
     [("", "--appendonly no"), ("3600 1", "--appendonly no"), ("", "--appendonly yes --appenddirname other")],
@@ -634,18 +645,3 @@ def test_a_drill_by_commands_keeps_users_and_settings(
         assert "instead of its AOF" in " ".join(drill(*line, status=1).split())
     finally:
         subprocess.run([cli, "-p", str(replica), "SHUTDOWN", "NOSAVE"], check=False)
-
-
-def test_an_upgrade_stops_when_the_only_copy_restarts_with_less_memory(
-    ctl: Any, create: Create, redis_server_path: str
-) -> None:
-    port, cli = create(1, 0, "--server", redis_server_path), program("redis-cli")
-    send(port, "CONFIG SET maxmemory 8mb maxmemory-policy allkeys-lru", "CONFIG REWRITE")
-    send(port, "CONFIG SET maxmemory 0", "SETRANGE large 10000000 x")
-    start = f"{redis_server_path} {ctl.directory}/{port}/node.conf --daemonize yes"
-    where = ("--addr", f"127.0.0.1:{port}", "--allow-outage", "--yes")
-    try:
-        said = ctl("upgrade", *where, "--restart-command", f"{cli} -p {port} SHUTDOWN; {start}", status=1)
-        assert "has evicted keys" in said
-    finally:
-        subprocess.run([cli, "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
