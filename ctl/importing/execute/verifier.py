@@ -6,6 +6,7 @@ The end of an import by replication compares only what the stream does not vouch
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -13,6 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from ctl.backup.plan.backup import TransferProgress
+from ctl.backup.plan.selection import EVERYTHING
 from ctl.errors import CtlError
 from ctl.execute.fleet import concurrently
 from ctl.execute.scan import Scan
@@ -34,6 +36,8 @@ from ctl.verify.execute.side import NodeLostError
 from ctl.verify.plan import LISTED_MAX, Difference, VerifyReport
 
 VERIFICATIONS_MAX = 3
+_MAY_BE_SILENT = re.compile(r"swapdb|x(?!add$).*|v.*|(?!json\.).*\..*").fullmatch
+"""The writes that some server sends no notification for: to consumer groups, vector sets and modules."""
 
 
 @dataclass(kw_only=True)
@@ -67,9 +71,7 @@ class SyncVerifier:
             job, self.source.origin.nodes[0], order.credentials, self.catch_up
         ) as comparison:
             comparison.shift_of = self.clocks.by_key(self.source.origin)
-            if order.scans and is_shared:  # a deletion may have been missed, so look for extra keys anyway
-                comparison.allows_extra = False
-                comparison.ignores = lambda db, key: key in own_keys[order.selection.target_db(db) or 0]
+            comparison.imported = self.into.journal.keys
             self.is_comparing = True
             yield comparison
             self.is_comparing = False
@@ -116,26 +118,45 @@ class SyncVerifier:
         return []
 
     async def verify_at_rest(self) -> None:
-        """Nothing stops the source's clients, so the result holds only if none of them writes."""
+        """Nothing stops the source's clients, so the result holds only if none of them writes.
+
+        With a filter they may write other keys. No counter names keys, so a second comparison decides.
+        """
+        called = await self._writes_during(partial(self.verify, self.settle))
+        if called and self.order.selection == EVERYTHING:
+            raise _still_written(f"with {min(called).upper()}")
+        if self.into.outcome.is_complete and any(map(_MAY_BE_SILENT, called)):
+            called = await self._writes_during(self._require_equal_keys)
+            if name := min(filter(_MAY_BE_SILENT, called), default=""):
+                self.into.outcome.notes.append(
+                    f"Clients of the source still run {name.upper()}, which may send no notification. "
+                    "No selected key has changed between two comparisons."
+                )
+
+    async def _require_equal_keys(self) -> None:
+        async with self._comparing() as comparison:
+            changed = await self._compare_keys(comparison) or comparison.report.undecided
+        if changed:
+            raise _still_written(f"to {name_of(changed[0].name)!r}")
+
+    async def _writes_during(self, compare: Callable[[], Awaitable[object]]) -> Counter[str]:
+        """The source's write commands. Raises CtlError if a notification names a selected key."""
         notified = [each for each in self.followers if isinstance(each, NotifiedFollower)]
         for follower in notified:
             follower.last_written = None
         before = await self._write_calls()
-        await self.verify(self.settle)
+        await compare()
         await self.catch_up()
         for follower in notified:
             if follower.last_written is not None:
                 raise _still_written(f"to {name_of(follower.last_written)!r}")
-        if called := await self._write_calls() - before:
-            raise _still_written(f"with {min(called).upper()}")
+        return await self._write_calls() - before
 
     async def _write_calls(self) -> Counter[str]:
-        """They show the writes that send no notification. With a filter, other keys may still be written."""
-        calls, selection = Counter[str](), self.order.selection
-        if not (selection.databases or selection.filters_keys):
-            names = [name.decode() for name, info in self.into.table.items() if b"write" in info.flags]
-            for history in await self.source.look():
-                calls.update({name: calls_in(history.counters, [name]) for name in names})
+        calls = Counter[str]()
+        names = [name.decode() for name, info in self.into.table.items() if b"write" in info.flags]
+        for history in await self.source.look():
+            calls.update({name: calls_in(history.counters, [name]) for name in names})
         return calls
 
     async def recopy_vector_sets(self) -> None:

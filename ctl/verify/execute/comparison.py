@@ -15,7 +15,7 @@ times in a row; once is not enough, since a key may change and change back. A ke
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -91,7 +91,8 @@ class Comparison:
 
     `caught_up` returns once the copy has applied every write that the source had taken when it was called.
     `ignores` takes a source's database and a key, and excludes keys beyond what `selection` does. With
-    `allows_extra`, the copy may have keys and definitions of its own. `node` names the copy in differences.
+    `allows_extra`, the copy may have keys and definitions of its own, but no extra key of those that are
+    `imported`, by the copy's databases. `node` names the copy in differences.
     `shift_of` says for a key by how many milliseconds the copy's clock is ahead of the source's.
     Unless the source `is_whole`, it is one shard of several, and its indexes have only some documents.
     """
@@ -106,6 +107,7 @@ class Comparison:
     node: str = ""
     shift_of: Callable[[int, bytes], int] | None = None
     is_whole: bool = True
+    imported: Mapping[int, set[bytes]] = field(default_factory=dict)
     report: VerifyReport = field(default_factory=VerifyReport)
     indexes: list[bytes] = field(default_factory=list, init=False)
     _is_idle: bool = field(default=True, init=False)
@@ -119,7 +121,7 @@ class Comparison:
         await self._scan(
             self.source, self.selection.target_db, self._on_source_keys, TransferMeter(on_progress, title)
         )
-        if not self.allows_extra:
+        if self.imported or not self.allows_extra:
             meter = TransferMeter(on_progress, f"{title}: extra keys")
             await self._scan(self.copy, self.selection.source_db, self._on_copy_keys, meter)
         await self._recheck()
@@ -189,6 +191,8 @@ class Comparison:
     async def _on_copy_keys(self, copy_db: int, keys: list[bytes]) -> None:
         db = self.selection.source_db(copy_db)
         assert db is not None
+        if self.allows_extra:
+            keys = [key for key in keys if key in self.imported.get(copy_db, ())]
         keys = self._selected(db, keys)
         if keys and await self.source.has_database(db):
             [found] = await ask_keys(self.source, db, ["EXISTS"], keys)

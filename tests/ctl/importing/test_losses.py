@@ -368,8 +368,18 @@ def test_a_key_that_keeps_changing_hides_no_flush_from_a_live_import(
     assert "not verified" in ctl("import", source.address, *options, status=1)
 
 
+@pytest.mark.parametrize(
+    ("filters", "status", "text"),
+    [((), 1, "VADD"), (("--db", "0"), 1, "'v'"), (("--match", "v"), 1, "'v'"), (("--match", "a"), 0, "")],
+)
 def test_a_write_without_a_notification_fails_the_last_verification(
-    small_redis: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+    filters: tuple[str, ...],
+    status: int,
+    text: str,
+    small_redis: Side,
+    target: Side,
+    ctl: Any,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     follow, settle = live.SyncSession._follow_until_stopped, comparison.Comparison.settle
 
@@ -384,5 +394,30 @@ def test_a_write_without_a_notification_fails_the_last_verification(
     run(small_redis, "VADD v VALUES 2 1 0 first")
     monkeypatch.setattr(live.SyncSession, "_follow_until_stopped", stopped)
     monkeypatch.setattr(comparison.Comparison, "settle", after_a_write)
-    options = ("--addr", target.address, "--live", "--scan", "--yes")
-    assert "VADD" in ctl("import", small_redis.address, *options, status=1)
+    options = ("--addr", target.address, "--live", "--scan", "--yes", *filters)
+    assert text in ctl("import", small_redis.address, *options, status=status)
+
+
+def test_an_own_key_hides_no_key_that_the_source_gets_without_a_notification(
+    small_redis: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run(target, "SET v own")
+    before_the_pause(monkeypatch, lambda: run(small_redis, "VADD v VALUES 2 0 1 member"))
+    options = ("--addr", target.address, "--cutover", "--scan", "--replace", "--yes")
+    ctl("import", small_redis.address, *options)
+    assert target.call("TYPE", "v") == b"vectorset"
+
+
+@pytest.mark.parametrize(("key", "status"), [("imported", 1), ("new", 0)])
+def test_a_cutover_beside_own_keys_looks_for_extra_imported_ones(
+    key: str, status: int, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def event() -> None:
+        run(target, f"SADD {key} b")
+        run(source, "SREM imported a")
+
+    run(source, "SADD imported a", "SET other 1")
+    run(target, "SET own 1")
+    after_the_copy(monkeypatch, event)
+    said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes", status=status)
+    assert ("'imported': not in the source" if status else "verified") in " ".join(said.split())
