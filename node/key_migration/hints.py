@@ -14,10 +14,10 @@ from node.persistence.template_hints import TemplateHints
 
 
 class Hints:
-    """`take_index_hint` returns whether it has used the hint."""
+    """`take_index_hint` returns what to propagate: nothing unless it has used the hint."""
 
     def __init__(
-        self, templates: TemplateHints, take_index_hint: Callable[[bytes], bool], propagation: PropagationLog
+        self, templates: TemplateHints, take_index_hint: Callable[[bytes], bytes], propagation: PropagationLog
     ) -> None:
         self._templates = templates
         self._take_index_hint = take_index_hint
@@ -26,11 +26,11 @@ class Hints:
     def take(self, hint: bytes, targets: int = TO_ALL) -> None:
         """Applies a hint and propagates it. An unknown or invalid one is ignored."""
         if hint.startswith(TEMPLATE):
-            is_news = self._templates.adopt(hint.removeprefix(TEMPLATE))
+            news = hint if self._templates.adopt(hint.removeprefix(TEMPLATE)) else b""
         else:
-            is_news = hint.startswith((INDEXED, SKIPPED)) and self._take_index_hint(hint)
-        if is_news:
-            self._propagation.propagate(0, [b"PING", hint], targets)
+            news = self._take_index_hint(hint) if hint.startswith((INDEXED, SKIPPED)) else b""
+        if news:
+            self._propagation.propagate(0, [b"PING", news], targets)
 
     def follow(self, mark: bytes) -> None:
         """Takes a mark from the primary or the AOF."""

@@ -4,7 +4,7 @@ Otherwise a restart, a sync or a move would index them, and evict for their entr
 
     INDEXED   lists the indexed keys of a snapshot, and is applied after its keys. The last one has the slots
               whose other keys are skipped. Later writes in an AOF or a slot move reach `note_written`.
-    SKIPPED   follows keys that MIGRATE has sent, and lists those that are not indexed.
+    SKIPPED   follows keys that MIGRATE or ctl has sent, and lists those that are not indexed.
 
 A node that misses the hints, or has another definition, indexes all keys.
 """
@@ -76,23 +76,28 @@ class Skipping:
             if (skipped := list(filter(index.skips, keys)))
         ]
 
-    def take(self, hint: bytes) -> bool:
-        """Applies a hint; False if it is invalid, or for another index."""
+    def take(self, hint: bytes) -> bytes:
+        """Applies a hint, and returns the form to propagate; empty if it is invalid, or for another index.
+
+        ctl knows no identity. It sends None for any index of that name, or an empty one for an index that
+        skips keys already. A replica gets the real one, since it may lag behind a new index.
+        """
         try:
             name, identity, field_count, keys, bitmap = msgpack.unpackb(hint.partition(b" ")[2])
             index, slots = self._indexes[name], SlotSet.from_bitmap(bitmap) if bitmap else SlotSet()
         except (ValueError, TypeError, KeyError):
-            return False
-        is_same = (identity, field_count) == (index.schema.identity, len(index.schema.fields))
+            return b""
+        identities = None, index.schema.identity, b"" if index.skipped_slots else None
+        is_same = identity in identities and field_count == len(index.schema.fields)
         if not is_same or type(keys) is not list or {*map(type, keys)} - {bytes}:
-            return False
+            return b""
         self._partial[index] = None
         if hint.startswith(SKIPPED):
             index.skip(keys)
-        else:
-            index.include(keys)
-            index.skipped_slots |= slots
-        return True
+            return _hint(SKIPPED, index.schema, keys)
+        index.include(keys)
+        index.skipped_slots |= slots
+        return hint
 
     def note_written(self, key: bytes) -> None:
         for index in self._partial:
