@@ -9,18 +9,17 @@ from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
 from ctl.plan.engines import is_since
 from ctl.plan.findings.finding import count
-from ctl.plan.optional_types import left_out
-from ctl.plan.steps import PlanError
-from ctl.snapshot import ClusterSnapshot, server_name
-from ctl.sources.plan.origin import (
-    STALE,
-    DataSource,
+from ctl.plan.loss_signs import (
     calls_in,
     has_freed_database,
     has_reset_statistics,
     has_skipped_writes,
     may_have_hidden_flush,
 )
+from ctl.plan.optional_types import left_out
+from ctl.plan.steps import PlanError
+from ctl.snapshot import ClusterSnapshot, server_name
+from ctl.sources.plan.origin import STALE, DataSource
 from gossip.slots import SlotSet
 
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]

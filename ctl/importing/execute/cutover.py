@@ -27,9 +27,10 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
+from ctl.plan.loss_signs import calls_in
 from ctl.snapshot import Address, Expected, parse_info, server_name
 from ctl.sources.execute.hints import require_data_server
-from ctl.sources.plan.origin import calls_in, is_keydb
+from ctl.sources.plan.origin import is_keydb
 from node.resp.client import LinkError, ReplyError
 
 REFUSING = 2_000_000_000

@@ -12,10 +12,10 @@ from ctl.backup.execute.restore.run import databases_of, pieces_of, require_writ
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import RestoreResult
+from ctl.execute.losses import noting_losses
 from ctl.execute.routes import SlotRouter
 from ctl.importing.execute.run import GO_ON, ImportOptions, require_no_loss
 from ctl.sources.execute.clocks import read_clocks
-from ctl.sources.execute.losses import noting_losses
 from ctl.sources.plan.origin import DataSource
 from ctl.verify.execute.files import verify_path
 

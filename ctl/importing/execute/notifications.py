@@ -21,6 +21,7 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import CHOOSE_DATABASE
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.flushes import FlushWatch
 from ctl.execute.gather import refused
 from ctl.execute.lock import KEY
 from ctl.execute.replication_link import link_errors
@@ -28,9 +29,8 @@ from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower
 from ctl.importing.execute.run import copy_by_scan, dumped
 from ctl.importing.execute.target import ResyncError, SourceLostDataError
 from ctl.importing.plan import History, lost_data
+from ctl.plan.loss_signs import has_freed_database
 from ctl.snapshot import Address
-from ctl.sources.execute.flushes import FlushWatch
-from ctl.sources.plan.origin import has_freed_database
 from node.resp.client import Client, LinkError, Reply, ReplyError, encode_command
 
 PATTERN = "__key*@*__:*"

@@ -33,6 +33,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.definitions import means_none
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
+from ctl.execute.losses import PossibleLoss, noting_losses
 from ctl.execute.rdb import Cutter, Entry, Item, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.replication_link import link_errors, open_link
@@ -45,12 +46,12 @@ from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import Leftovers, Mode
 from ctl.plan.engines import SHOAL_AS_REPLICA
+from ctl.plan.loss_signs import is_stale
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
 from ctl.sources.execute.hints import require_data_server
-from ctl.sources.execute.losses import PossibleLoss, noting_losses
-from ctl.sources.plan.origin import DataSource, databases_to_scan, is_keydb, is_stale
+from ctl.sources.plan.origin import DataSource, databases_to_scan, is_keydb
 from ctl.text import count, name_of
 from ctl.verify.execute.reading import read_index
 from ctl.verify.execute.run import VerifyOptions, verify_server

@@ -22,8 +22,9 @@ from ctl.importing.execute.cutover import replicas_of
 from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
 from ctl.importing.plan import History, lost_data, possible_loss
+from ctl.plan.loss_signs import FLUSHES, calls_in, counters_in, is_stale
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_cluster_nodes, parse_info
-from ctl.sources.plan.origin import FLUSHES, DataSource, calls_in, counters_in, is_stale
+from ctl.sources.plan.origin import DataSource
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 

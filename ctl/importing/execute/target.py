@@ -26,6 +26,7 @@ from ctl.execute.announcements import Announcer
 from ctl.execute.call import call_each
 from ctl.execute.databases import filled_databases
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
+from ctl.execute.flushes import FlushWatch
 from ctl.execute.gather import refused
 from ctl.execute.large_requests import pipeline_of_any_size
 from ctl.execute.lock import KEY
@@ -37,15 +38,9 @@ from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE
+from ctl.plan.loss_signs import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
-from ctl.sources.execute.flushes import FlushWatch
-from ctl.sources.plan.origin import (
-    FLUSHES,
-    OF_SOME_DATABASES,
-    calls_in,
-    has_reset_statistics,
-)
 from node.formats.rdb.search_commands import was_done_before
 from node.resp.client import Client, LinkError, Reply, ReplyError
 

@@ -26,9 +26,10 @@ from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
 from ctl.importing.execute.target import SCAN_KEYS, ResyncError
 from ctl.importing.plan import History
+from ctl.plan.loss_signs import calls_in
 from ctl.sources.execute.clocks import Clocks
 from ctl.sources.execute.defaults import check_defaults
-from ctl.sources.plan.origin import calls_in, databases_to_scan
+from ctl.sources.plan.origin import databases_to_scan
 from ctl.text import count, listed, name_of
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.run import COMPARISONS_MAX, VerifyOptions, comparing

@@ -21,9 +21,9 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, OwnedKeyFilter, ShardFile, TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
+from ctl.execute.losses import noting_losses
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.files import ReplayOptions, files_of, inspect_files
-from ctl.sources.execute.losses import noting_losses
 from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import read_definitions, read_documents
 from ctl.verify.execute.run import VerifyOptions, until_undisturbed

@@ -14,13 +14,14 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import gather, some_are_silent
+from ctl.execute.losses import noting_losses
+from ctl.plan.loss_signs import is_stale
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source
-from ctl.sources.execute.losses import noting_losses
 from ctl.sources.execute.pauses import without_transactions
 from ctl.sources.plan.formats import FileFormat
-from ctl.sources.plan.origin import STALE, DataSource, is_keydb, is_stale
+from ctl.sources.plan.origin import STALE, DataSource, is_keydb
 from ctl.text import listed
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.side import ClusterReader, Info, ServerReader, open_cluster, open_server, open_source

@@ -14,8 +14,8 @@ import pytest
 
 from ctl.backup.execute.restore.load import KeyLoader
 from ctl.importing.execute import live, notifications
-from ctl.sources.plan import origin
-from ctl.sources.plan.origin import counters_in, has_freed_database
+from ctl.plan import loss_signs
+from ctl.plan.loss_signs import counters_in, has_freed_database
 from ctl.verify.execute import comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, started
 from node.resp.client import encode_command
@@ -239,8 +239,8 @@ def test_freed_values_that_outnumber_a_smaller_database_are_no_flush() -> None:
 @pytest.fixture
 def small_redis(monkeypatch: pytest.MonkeyPatch) -> Iterator[Side]:
     """It has the key `a`. Whether Redis counts a short flush is a race, so ctl is shown none."""
-    for module in ("sources.execute.losses", "importing.execute.source", "importing.execute.target"):
-        monkeypatch.setattr(f"ctl.{module}.FLUSHES", origin.FLUSHES - {"flushall"})
+    for module in ("execute.losses", "importing.execute.source", "importing.execute.target"):
+        monkeypatch.setattr(f"ctl.{module}.FLUSHES", loss_signs.FLUSHES - {"flushall"})
     config = {**SYNC_AT_ONCE, "notify-keyspace-events": "EA"}
     with started(testing.Node(config=config, server=program("redis-8/redis-server"))) as side:
         run(side, "SET a 1")
@@ -342,9 +342,9 @@ def test_a_vector_that_redis_replaces_without_propagation_arrives(
 
 def test_a_busy_replica_before_redis_7_cannot_rule_out_a_full_sync() -> None:
     before = {"redis_version": "6.2.14", "role": "slave", "repl_backlog_histlen": "100"}
-    assert origin.hides_flushes(before)
-    assert not origin.may_have_hidden_flush(before, before | {"master_repl_offset": "100"})
-    assert origin.may_have_hidden_flush(before, before | {"master_repl_offset": "101"})
+    assert loss_signs.hides_flushes(before)
+    assert not loss_signs.may_have_hidden_flush(before, before | {"master_repl_offset": "100"})
+    assert loss_signs.may_have_hidden_flush(before, before | {"master_repl_offset": "101"})
 
 
 def test_a_key_that_keeps_changing_hides_no_flush_from_a_live_import(

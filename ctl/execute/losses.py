@@ -8,9 +8,8 @@ from functools import partial
 from typing import NamedTuple
 
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.snapshot import Address
-from ctl.sources.execute.flushes import NO_TRACKING, Flushed, FlushWatch, read_info
-from ctl.sources.plan.origin import (
+from ctl.execute.flushes import NO_TRACKING, Flushed, FlushWatch, read_info
+from ctl.plan.loss_signs import (
     FLUSHES,
     OF_SOME_DATABASES,
     calls_in,
@@ -18,6 +17,7 @@ from ctl.sources.plan.origin import (
     has_skipped_writes,
     is_stale,
 )
+from ctl.snapshot import Address
 
 
 class PossibleLoss(NamedTuple):

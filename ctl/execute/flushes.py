@@ -14,8 +14,8 @@ import trio
 
 from ctl.execute.call import call_each
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
+from ctl.plan.loss_signs import hides_flushes, may_have_hidden_flush
 from ctl.snapshot import Address, parse_info
-from ctl.sources.plan.origin import hides_flushes, may_have_hidden_flush
 from node.resp.client import Client, LinkError, ReplyError, encode_command
 
 CHANNEL = "__redis__:invalidate"
