@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple
 
 from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
-from ctl.plan.engines import is_since
+from ctl.plan.engines import HIDES_VECTORS, is_since
 from ctl.plan.findings.finding import count
 from ctl.plan.loss_signs import (
     calls_in,
@@ -30,7 +30,6 @@ DECIDE = (
     "--leftovers keep if the source has lost them, or --leftovers remove if they were deleted on purpose."
 )
 _REPLICATING = "replicaof", "slaveof"
-_HAS_VECTOR_SETS = "redis", (8, 0)
 
 
 class History(NamedTuple):
@@ -80,8 +79,7 @@ class History(NamedTuple):
 
     @property
     def hides_vectors(self) -> bool:
-        """Redis does not propagate a VADD that replaces a vector."""
-        return is_since(server_name(self.counters), _HAS_VECTOR_SETS)
+        return is_since(server_name(self.counters), HIDES_VECTORS)
 
     def may_have_run_vadd(self, old: History) -> bool:
         has_added = calls_in(self.counters, ["vadd"]) != calls_in(old.counters, ["vadd"])

@@ -17,6 +17,7 @@ from ctl.plan.steps import PlanError
 _NUMBER = re.compile(r"\d+")
 SECRETIVE = ("redis", (8,))
 DUPED = ("valkey", (8,))
+HIDES_VECTORS = "redis", (8, 0)  # it does not propagate a VADD that replaces a vector
 LIMITS_DATABASES = ("valkey", (9, 1))
 NAMES_VOTERS = ("shoal", (0, 9))
 KEEPS_RECORDS = ("shoal", (0, 11))

@@ -52,7 +52,10 @@ from ctl.backup.plan.backup import (
 from ctl.backup.plan.restore import RestoreSource, SourceFile
 from ctl.backup.plan.stream import check_commands
 from ctl.errors import CtlError
-from ctl.text import count
+from ctl.execute.rdb import Cutter, Entry
+from ctl.plan.engines import HIDES_VECTORS, is_since
+from ctl.plan.optional_types import command_for
+from ctl.text import count, name_of
 from node.base.free_memory import free_bytes
 
 UNKNOWN_COMMAND = (
@@ -106,6 +109,9 @@ class Rebuilder:
             files, keys = await TransferMeter(self.on_progress, "counting", size_bytes).in_thread(
                 partial(_select_keys, moment, snapshots, has_unsharded)
             )
+            of_vectors = await TransferMeter(self.on_progress, "checking types").in_thread(
+                partial(_vector_notes, paths, snapshots)
+            )
         except OSError as error:
             raise CtlError(
                 f"cannot write to {self.scratch.parent}: {error.strerror}", OTHER_TMPDIR
@@ -118,7 +124,7 @@ class Rebuilder:
             files=files,
             size_bytes=size_bytes,
             databases=frozenset(keys),
-            notes=(*moment.notes, *_limitations(paths)),
+            notes=(*moment.notes, *_limitations(paths), *of_vectors),
             users=manifest.users,
             nodes=manifest.nodes,
             time_ms=moment.time_ms,
@@ -205,6 +211,21 @@ def _limitations(paths: Sequence[ReplayPath]) -> list[str]:
             "The backup is of an earlier release of Shoal, so later changes of search index definitions "
             "may be missing."
         ]
+    return []
+
+
+def _vector_notes(
+    paths: Sequence[ReplayPath], snapshots: Sequence[Path], on_bytes: Callable[[int], None]
+) -> list[str]:
+    for path, snapshot in zip(paths, snapshots, strict=True):
+        if not is_since(path.base.server, HIDES_VECTORS):
+            continue
+        for item in Cutter(payloads=False).read(snapshot, on_bytes):
+            if type(item) is Entry and command_for(item.kind) == b"vcard":
+                return [
+                    "Redis does not replicate a VADD that replaces a vector, so vector sets such as "
+                    f"{name_of(item.key)!r} lack the replacements since the backup."
+                ]
     return []
 
 

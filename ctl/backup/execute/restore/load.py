@@ -95,6 +95,8 @@ class KeyLoader:
         self.expiring = Counter[int]()  # written keys, by the step of time in which they may expire
         self.keeps_expired = self.was_empty = False
         self.clock_offset_ms = 0  # how far the cluster's clock is ahead of ours
+        self.first_keys: dict[tuple[Address, int], dict[bytes, int | None]] = {}
+        """The first batch of each node and database, with expiry times. A later flush removes these."""
         self.series = RuleTracker()
         self.templates = TemplateSender()
         self._existing = existing
@@ -168,6 +170,9 @@ class KeyLoader:
 
     async def _flush(self, address: Address, db: int) -> None:
         batch = self._batches.pop((address, db))
+        if (address, db) not in self.first_keys:
+            lasting = (entry for entry in batch.entries if entry.kind != EXPIRING_FIELDS)
+            self.first_keys[address, db] = {entry.key: entry.expire_at_ms for entry in lasting}
         queue = self._queues.get(address)
         if queue is None:
             queue, receiver = trio.open_memory_channel[KeyBatch](QUEUED_BATCHES)

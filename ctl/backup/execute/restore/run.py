@@ -40,12 +40,13 @@ from ctl.execute.databases import database_count
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.lock import KEY, locked
+from ctl.execute.losses import noting_losses
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.routes import SlotRouter
 from ctl.execute.steady_time import clock_step_ms, steady_ms, steady_us
 from ctl.execute.users import shared_users
 from ctl.snapshot import Address, ClusterSnapshot
-from ctl.text import count
+from ctl.text import count, name_of
 from node.formats.rdb.errors import RdbError
 from node.resp.client import LinkError
 
@@ -139,8 +140,11 @@ async def restore(
         functions = FunctionLoader(routes, existing_definitions(into, selection), outcome)
 
         async def work() -> None:
-            await load_source(source, snapshot, loader, functions, databases, meter)
-            await verify_counts(into, snapshot, loader, meter)
+            async with noting_losses(routes.fleet, routes.primaries) as losses:
+                await load_source(source, snapshot, loader, functions, databases, meter)
+                await verify_counts(into, snapshot, loader, meter)
+            if losses:
+                await _require_first_keys(loader, losses[0].text)
 
         await stoppable(work, outcome, how_to_continue(source, into.existing))
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
@@ -148,6 +152,18 @@ async def restore(
     if source.time_ms is not None:
         outcome.time_ms, outcome.foreign = source.time_ms, 0  # replayed files overlap by design
     return outcome
+
+
+async def _require_first_keys(loader: KeyLoader, event: str) -> None:
+    """Other applications may flush their databases, and no counter says which one it was. Raises CtlError."""
+    routes = loader.routes
+    for (_, db), keys in loader.first_keys.items():
+        slots = [routes.slot_of(db, key) for key in keys]
+        answers = await routes.send(slots, [("EXISTS", key) for key in keys], db=db)
+        for (key, at_ms), answer in zip(keys.items(), answers, strict=True):
+            if answer.reply == 0 and (at_ms is None or at_ms > loader.expired_until_ms()):
+                raise CtlError(f"{event}, and keys are missing, such as {name_of(key)!r}")
+    loader.outcome.notes.append(f"{event}. A sample of the restored keys shows no loss.")
 
 
 def existing_definitions(into: RestoreTarget, selection: KeySelection) -> Existing:
