@@ -50,9 +50,6 @@ _FOOTERS = {
 _VALKEY_FOOTERS = _FOOTERS | {22: (80).to_bytes(2, "little")}
 _RARE = foreign.CODES | {22, 23, 24, 25, ARRAY_CODE}
 
-IndexVersion: TypeAlias = tuple[bytes, bytes | None, int]
-"""A search index's name, its identity (see `Skipping.take`), and its number of fields."""
-
 
 class Entry(NamedTuple):
     """A key with its RESTORE `payload` or, for a plain string, the `string` for SET, which is faster.
@@ -69,7 +66,6 @@ class Entry(NamedTuple):
     db: int
     string: bytes | None = None
     kind: str = ""
-    skipped_by: tuple[IndexVersion, ...] = ()
 
 
 class Library(NamedTuple):
@@ -97,15 +93,12 @@ class Cutter:
     def __init__(self, *, payloads: bool = True) -> None:
         self._reader = _PayloadReader(payloads)
         self._after_end: list[bytes] = []
-        self._catalog: Catalog | None = None  # until its hints are read
         self.stream_db = 0
         """The database that is selected when the replication stream after this snapshot starts."""
         self.importing: set[int] = set()
         """The slots that Valkey was importing atomically; known before the first key."""
         self.templates: list[bytes] = []
         """The lists of names that Shoal's hashes shared; known before the first key."""
-        self.index_hints: list[bytes] = []
-        """The keys of Shoal's indexes with SKIPINITIALSCAN; known before the catalog is yielded."""
         self.with_member_ttls: set[tuple[int, bytes]] = set()
         """The databases and keys whose members have TTLs in KeyDB. Their payloads lack those."""
 
@@ -141,10 +134,6 @@ class Cutter:
 
     def _items(self, items: Iterable[records.Item]) -> Iterator[Item]:
         for item in items:
-            if type(item) is Aux and item.name == foreign.INDEXED_KEYS:
-                self.index_hints.append(item.value)
-                continue
-            yield from self._held_catalog()
             if type(item) is Stored:
                 yield from self._reader.entries
             elif type(item) is Function:
@@ -152,7 +141,7 @@ class Cutter:
                 writer.write_string(item.code)
                 yield Library(b"%c%b" % (OP_FUNCTION, bytes(writer.out)))
             elif type(item) is Aux and item.name == foreign.CATALOG:
-                self._catalog = Catalog(item.value)
+                yield Catalog(item.value)
             elif type(item) is Aux and item.name == b"repl-stream-db" and item.value.isdigit():
                 self.stream_db = int(item.value)
             elif type(item) is Aux and item.name == foreign.MEMBER_TTL:
@@ -163,12 +152,6 @@ class Cutter:
                 self.importing |= item.slots
             elif type(item) is ModuleAux:
                 yield item
-        if self.ended:
-            yield from self._held_catalog()
-
-    def _held_catalog(self) -> list[Catalog]:
-        catalog, self._catalog = self._catalog, None
-        return [] if catalog is None else [catalog]
 
 
 class _PayloadReader(RdbReader):

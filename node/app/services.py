@@ -319,7 +319,7 @@ class Services:
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
         self.snapshots = Snapshots(self.context, functions=self.scripting.texts, usage=self.accesses.usage)
         self.template_hints = TemplateHints(self.server_state, self.is_importing)
-        self.hints = Hints(self.template_hints, self.search.skipping.take, self.propagation)
+        self.hints = Hints(self.template_hints, self.propagation)
         self.snapshots.aux_data += [self.search, self.template_hints, self.compression]
         stream = Stream()
         writer = AofWriter(

@@ -16,7 +16,7 @@ from node.registry.spec import ADMIN, NO_ASYNC_LOADING, STALE, Route, Trait, com
 from node.resp.encode import OK, array, bulk, simple
 from node.resp.encode import integer as number
 from node.slot_migration.ownership import check_can_start, source_of
-from node.slot_migration.protocol import NAME_BYTES, is_hint, read_ranges
+from node.slot_migration.protocol import NAME_BYTES, is_template_hint, read_ranges
 
 _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 
@@ -120,8 +120,8 @@ def syncslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes
         if arg == b"CONF" and len(argv) == 5 and argv[3].upper() == b"ASM-TASK":
             migrations.tracking.follow(client)
             migrations.tracking.task(argv)
-        elif is_hint(argv):
-            migrations.tracking.take_hint(argv)
+        elif is_template_hint(argv):
+            migrations.tracking.adopt_template(argv)
         elif arg == b"LEAVING":
             migrations.exported_slots.slots = read_slots(argv, 3) if len(argv) > 3 else SlotSet()
         return OK

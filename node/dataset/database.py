@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import chain, islice
-from typing import Any, Protocol
+from typing import Any
 
 from gossip.slots import SlotSet, database_slot
 from node.base.free_memory import can_allocate
@@ -45,15 +45,6 @@ def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ..
     return sum(sum(map(database.slot_count, slots)) for database in databases if database.count)
 
 
-class PartialIndexes(Protocol):
-    """The search indexes that skip keys of a database: see `node.search.catalog.skipping`."""
-
-    def indexed_hints(self, slots: SlotSet) -> Iterator[bytes]: ...
-    def skipped_hints(self, keys: list[bytes]) -> list[bytes]: ...
-    def take(self, hint: bytes) -> bytes: ...
-    def note_written(self, key: bytes) -> None: ...
-
-
 class Database(Keyspace):
     """One numbered database. `slots[n]` is the partition of slot n, None until the slot gets a key.
 
@@ -63,7 +54,7 @@ class Database(Keyspace):
     `on_mark` of database 0 gets the marks of a primary or an AOF (`node.formats.stream_marks`).
     """
 
-    __slots__ = ("on_mark", "on_slots_replaced", "partial_indexes")
+    __slots__ = ("on_mark", "on_slots_replaced")
 
     def __init__(self, index: int, changes: Changes, policy: Policy, *, is_unsharded: bool = False) -> None:
         self.index = index
@@ -82,7 +73,6 @@ class Database(Keyspace):
         self.uses = policy.uses
         self.on_slots_replaced: list[Callable[[list[int] | None], None]] = []
         self.on_mark: list[Callable[[bytes], None]] = []
-        self.partial_indexes: PartialIndexes | None = None  # false unless an index skips keys
 
     @property
     def is_unsharded(self) -> bool:

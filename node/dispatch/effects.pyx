@@ -93,8 +93,6 @@ cdef class Effects:
                 _mark_changes(self, call, removals)
             if self._has_audience():
                 self._signal_all(call, client, removals)
-        elif list_len(self.indexers):
-            _note_replayed(self, call)
         if call is not None:
             add_count(&self.changes.total, call.change_count)
             call.change_count = 0
@@ -360,20 +358,6 @@ cdef class Effects:
             if change.db != call.client.db.index:
                 _touch(call, _entry_of(self._databases, change))
         return 0
-
-
-cdef int _note_replayed(Effects effects, Call call) except -1 with gil:
-    """Indexes scan the keys after a load. One that skips some must know which were written."""
-    cdef int number
-    if (indexes := effects._databases[0].partial_indexes) is None:
-        return 0
-    for number in range(0 if call is None else call.change_count):
-        if call.changes[number].db == 0:
-            indexes.note_written(call.changes[number].key[:call.changes[number].size])
-    for _, _, key, db in effects.changes.log:
-        if db == 0:
-            indexes.note_written(key)
-    return 0
 
 
 cdef int _mark_changes(Effects effects, Call call, const Buffer* removals) except -1 nogil:

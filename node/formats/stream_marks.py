@@ -3,8 +3,8 @@
 FLUSHED_SLOT = b"shoal-flushslot "
 """With the slot's number, for ctl. The flush itself follows as DELs: Redis lacks CLUSTER FLUSHSLOT."""
 
-TEMPLATE, INDEXED, SKIPPED = b"shoal-template ", b"shoal-indexed ", b"shoal-skipped "
-"""Hints that keep a copy as small as its original: see `node.key_migration.hints`."""
+TEMPLATE = b"shoal-template "
+"""With the names that later hashes share: see `node.key_migration.hints`."""
 
 TEMPLATE_LEASE_S = 60
 """A node keeps a hinted template for at least so long, while it waits for its hashes."""

@@ -8,8 +8,7 @@ only after its own reply. So if either side dies, a key is here, or there, or br
 A connection that breaks before the first reply is replaced once, since the other side may have closed a
 cached one. Keys that the target refuses stay here, and the first refusal becomes the reply.
 
-A batch begins with the templates of its hashes. Before its keys land, the target learns which of them search
-indexes skip (`node.key_migration.hints`).
+A batch begins with the templates of its hashes (`node.key_migration.hints`).
 
 When a slot leaves a durable shard, a `MoveGuard` sees to it that no copy of a key outlives a failure.
 
@@ -157,7 +156,6 @@ class KeyMigrator:
         self._apply_removed = apply_removed
         self._is_replica = is_replica
         self._guard = guard
-        self._in_cluster = in_cluster
         self._restore = b"RESTORE-ASKING" if in_cluster else b"RESTORE"
         self._nursery: trio.Nursery | None = None
 
@@ -239,16 +237,15 @@ class KeyMigrator:
                 return
             await self._learn(job, target)
             unanswered: deque[_Batch] = deque()
-            unanswered_max = 1 if job.db.partial_indexes else BATCHES_UNANSWERED
             while keys:
                 batch, pieces = await self._batch(job, keys, replace, target.takes_hints)
                 job.sent.update(batch.keys)
                 await target.send(pieces, job.timeout_s)
                 unanswered.append(batch)
-                if len(unanswered) == unanswered_max:
-                    await self._answers(job, target, unanswered, attempt > 0)
+                if len(unanswered) == BATCHES_UNANSWERED:
+                    await self._answers(job, target, unanswered.popleft(), attempt > 0)
             while unanswered:
-                await self._answers(job, target, unanswered, attempt > 0)
+                await self._answers(job, target, unanswered.popleft(), attempt > 0)
             if not job.restless:
                 return
             keys, replace = deque(job.restless), True
@@ -371,9 +368,8 @@ class KeyMigrator:
 
     # Answers
 
-    async def _answers(self, job: _Job, target: Target, unanswered: deque[_Batch], is_repeat: bool) -> None:
-        """Reads the replies to the first batch, and deletes the keys that arrived. Raises WriteFailed."""
-        batch = unanswered.popleft()
+    async def _answers(self, job: _Job, target: Target, batch: _Batch, is_repeat: bool) -> None:
+        """Reads the replies to a batch; keys that have arrived are deleted here. Raises ReadFailed."""
         arrived: list[bytes] = []
         try:
             if batch.hints:
@@ -387,23 +383,11 @@ class KeyMigrator:
                         job.sent.remove(key)
                 else:
                     arrived.append(key)
-            if not unanswered and target.takes_hints and (hints := self._skipped_hints(job, arrived)):
-                stored, arrived = arrived, []  # a late hint must not follow a client's write on the target
-                await target.send([encode_command([b"_HINT", *hints])], job.timeout_s)
-                await _read_hint_reply(job, target)
-                arrived = stored
         finally:
             # Only now, since a key may also change while the replies after its own are awaited.
             job.restless.update((key, None) for key in arrived if (job.db.index, key) in self.flight.changed)
             if not job.order.copy:
                 self._gone(job, [key for key in arrived if key not in job.restless])
-
-    def _skipped_hints(self, job: _Job, keys: list[bytes]) -> list[bytes]:
-        """Only a cluster has the same indexes on both sides, and keeps writers from the target meanwhile."""
-        indexes = job.db.partial_indexes
-        if indexes is None or not self._in_cluster or job.order.database:
-            return []
-        return indexes.skipped_hints(keys)
 
     def _gone(self, job: _Job, keys: list[bytes]) -> None:
         """Deletes keys that have arrived, here and on our replicas, and lands them."""

@@ -31,7 +31,7 @@ from node.formats.rdb.file import (
     SlotInfo,
     Strings,
 )
-from node.formats.rdb.foreign import INDEXED_KEYS, KEYDB_FIELDS, MEMBER_TTL, TEMPLATE_FIELD, ModuleAux
+from node.formats.rdb.foreign import KEYDB_FIELDS, MEMBER_TTL, TEMPLATE_FIELD, ModuleAux
 from node.formats.rdb.search import read_definitions
 
 _PIECE_BYTES = 1 << 20
@@ -104,7 +104,7 @@ class _Check:
                 self._record_key(item)
             case Aux(name=name) if name in KEYDB_FIELDS:
                 self._member_ttls += name == MEMBER_TTL
-            case Aux(name=name, value=value) if name not in (TEMPLATE_FIELD, INDEXED_KEYS):
+            case Aux(name=name, value=value) if name != TEMPLATE_FIELD:
                 self._say(f"[offset {offset}] AUX FIELD {_shown(name)} = '{_shown(value)}'")
             case ModuleAux(name=name, version=version):
                 self._say(f"[offset {offset}] Data of the module type {_shown(name)}, version {version}")

@@ -19,7 +19,6 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from gossip.slots import SlotSet
 from node.config.table import RDB_KEY_SAVE_DELAY
 from node.context import NodeContext
 from node.engine.core.memory import counted_bytes
@@ -174,13 +173,9 @@ class Snapshots:
         stamp = [] if stamp_s is None else [b"#TS:%d\r\n" % stamp_s]
         functions = (command([b"FUNCTION", b"LOAD", code]) for code in self.functions())
         aux_data = [each.saved_commands() for each in self.aux_data]
-        marks = (command([b"PING", hint]) for hint in self.index_hints(SlotSet.all()))
-        return Content(head=chain(stamp, functions, *aux_data), encoder=CommandEncoder(dialect), tail=marks)
-
-    def index_hints(self, slots: SlotSet) -> Iterator[bytes]:
-        """The hints about search indexes that must follow the keys of these slots, as of this call."""
-        indexes = self._databases[0].partial_indexes
-        return indexes.indexed_hints(slots) if indexes else iter(())
+        return Content(
+            head=chain(stamp, functions, *aux_data), encoder=CommandEncoder(dialect), tail=iter(())
+        )
 
     def at_once(self, content: Content) -> Iterator[bytes]:
         """Yields a snapshot in bounded pieces. The data must not change until the last piece is read."""

@@ -35,7 +35,6 @@ from node.search.catalog.files import (
     saved_command,
     take_records,
 )
-from node.search.catalog.skipping import Skipping
 from node.search.index.index import Index
 from node.search.index.indexer import total_dead_bytes, total_vacant_bytes
 from node.search.index.schema import Schema
@@ -64,7 +63,6 @@ class Search:
         self.config = context.config
         self.memory = QueryMemory(context.config)
         self.indexes: dict[bytes, Index] = {}
-        self.skipping = Skipping(self.indexes, database)
         self.dictionaries: dict[bytes, set[bytes]] = {}
         self.catalog: Catalog | None = None
         self.exchange: Callable[[], CatalogExchange] | None = None
@@ -198,8 +196,6 @@ class Search:
                 add_function(self._effects.indexers, prefix, index.indexer.update)
             if scans:
                 index.rescan(None)
-            else:
-                self.skipping.begin(index)
         self._follow()
         return index
 
@@ -277,7 +273,6 @@ class Search:
         for prefix in index.indexer.prefixes:
             remove_function(self._effects.indexers, prefix, index.indexer.update)
         index.is_dropped, self._unpolled = True, []
-        self.skipping.forget(index)
         self._dropped.append(index)
 
     def _follow(self) -> None:

@@ -136,8 +136,8 @@ class Import:
         self._count(size)
         if is_full:
             self.fail(OUT_OF_MEMORY)
-        elif is_message and protocol.is_hint(argv) and self._takes_data:
-            self.staging.take_hint(argv)
+        elif is_message and protocol.is_template_hint(argv) and self._takes_data:
+            self.staging.adopt_template(argv)
         elif is_message:
             self._heard(argv[2].upper(), argv[3:])
         elif not (self.job.ended or self.is_published) and self.job.state is not MigrationState.CLEANING_UP:

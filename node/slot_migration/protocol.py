@@ -27,9 +27,6 @@ some subcommands. An end that has received `shoal-1` from the other may use
 In the snapshot for a Shoal target, which passes it on to its replicas:
 
     … CAPA shoal-template <names>   the field names that later hashes share (`node.engine.core.templates`)
-    … CAPA shoal-indexed <slot> <hint>
-                                    after the keys: those in a search index (`node.search.catalog.skipping`).
-                                    The slot is one of this migration
 
 Between shards with records (`gossip.durable.moves`), in Redis's protocol too:
 
@@ -60,7 +57,6 @@ from node.slot_migration.job import MigrationJob
 CAPABILITY = b"shoal-1"
 HAS_RECORD = b"shoal-record"
 TEMPLATE = b"shoal-template"
-INDEXED = b"shoal-indexed"
 NAME_BYTES = 40
 _PREFIX = [b"CLUSTER", b"SYNCSLOTS"]
 
@@ -75,12 +71,8 @@ def template_hint() -> bytes:
     return message(b"CAPA", TEMPLATE, b"").removesuffix(bulk(b""))
 
 
-def index_hint(slots: SlotSet, hint: bytes) -> bytes:
-    return message(b"CAPA", INDEXED, b"%d" % slots.last(), hint)
-
-
-def is_hint(args: list[bytes]) -> bool:
-    return args[2:-1] == [b"CAPA", TEMPLATE] or args[2:-2] == [b"CAPA", INDEXED]
+def is_template_hint(args: list[bytes]) -> bool:
+    return args[2:-1] == [b"CAPA", TEMPLATE]
 
 
 def establish_args(job: MigrationJob) -> list[bytes]:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from itertools import chain
 
 from gossip.slots import SlotSet
 from node.context import NodeContext
@@ -15,17 +14,14 @@ from node.persistence.snapshot import Snapshots
 from node.slot_migration.export import Export, MigrationFailed
 from node.slot_migration.feed import ChangeFeed, SupportedCommands, select
 from node.slot_migration.peers import Peers
-from node.slot_migration.protocol import index_hint, template_hint
+from node.slot_migration.protocol import template_hint
 
 SNAPSHOT_KIND = "migration"
 
 
-def slots_content(
-    slots: SlotSet, dialect: RdbDialect, hint: bytes = b"", index_hints: Iterable[bytes] = ()
-) -> Content:
+def slots_content(slots: SlotSet, dialect: RdbDialect, hint: bytes = b"") -> Content:
     """The commands that recreate the keys of these slots. They end in database 0, where the changes begin."""
-    tail = chain((index_hint(slots, each) for each in index_hints), [select(0)])
-    return Content(head=iter(()), encoder=CommandEncoder(dialect, hint), tail=tail, slots=slots)
+    return Content(head=iter(()), encoder=CommandEncoder(dialect, hint), tail=iter([select(0)]), slots=slots)
 
 
 class Snapshotter:
@@ -61,8 +57,7 @@ class Snapshotter:
         await self._snapshots.idle()
         if job.ended:  # after this task was woken, and before it ran
             raise MigrationFailed(job.message)
-        content = slots_content(slots, dialect, hint, self._snapshots.index_hints(slots) if is_shoal else ())
-        snapshot = self._snapshots.start(SNAPSHOT_KIND, content, is_retried=False)
+        snapshot = self._snapshots.start(SNAPSHOT_KIND, slots_content(slots, dialect, hint), is_retried=False)
         try:
             supported = SupportedCommands(names, export.lacks) if names else None
             self._feed.begin(slots, export.feed, dialect, supported)

@@ -20,11 +20,9 @@ from node.client.client import Client
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.engine.core import templates
-from node.observe.python_heap import exempted
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.slot_migration.feed import slots_of
-from node.slot_migration.protocol import TEMPLATE
 from node.slot_migration.runs import run_ordinary
 
 Propagate = Callable[[int, list[bytes]], None]
@@ -61,8 +59,6 @@ class Staging:
         self._table = table
         self._fast = table.of_one_key
         self._propagate = propagate
-        self._index_hints: list[bytes] = []
-        self._written: set[bytes] = set()  # in database 0, since those hints
         self._served = bytearray(SLOT_COUNT)
         for slot in slots:
             self._served[slot] = 1
@@ -105,21 +101,12 @@ class Staging:
     def apply_ordinary(self, client: Client, requests: list[list[bytes]]) -> int:
         """Runs the leading `requests` that do not need the full `apply`; returns how many."""
         source = self._source_like(client, client.db)
-        count = run_ordinary(requests, self._fast, self._served, source, self._propagate)
-        if self._index_hints and not source.db.index:
-            self._written.update(argv[1] for argv in requests[:count])
-        return count
+        return run_ordinary(requests, self._fast, self._served, source, self._propagate)
 
-    def take_hint(self, message: list[bytes]) -> bool:
-        """Takes a hint of the source, and passes it on. False if it is for another import."""
-        if message[3] == TEMPLATE:
-            templates.adopt(message[-1])
-        elif parse_integer(message[4]) == self.slots.last():
-            self._index_hints.append(exempted(message[-1]))
-        else:
-            return False
-        self._propagate(0, message)
-        return True
+    def adopt_template(self, hint: list[bytes]) -> None:
+        """Creates the template that the source announces, and passes the message on."""
+        templates.adopt(hint[-1])
+        self._propagate(0, hint)
 
     def _source_like(self, client: Client, db: Database) -> Client:
         source, index = self._source, db.index
@@ -167,8 +154,6 @@ class Staging:
         if type(reply) is not bytes or reply[:1] == b"-":
             changes.clear()
             raise StagingError(f"{command.name.decode()} returned {reply!r}")
-        if self._index_hints:
-            self._written.update(key for _, _, key, db_index in changes.log if not db_index)
         if changes.log:
             propagated = changes.rewritten if changes.rewritten is not None else [(client.db.index, argv)]
             for db_index, args in propagated:
@@ -181,10 +166,4 @@ class Staging:
         for live, staged in zip(self._live, self.databases, strict=True):
             if staged.count:
                 live.absorb(staged)
-        if (indexes := self._live[0].partial_indexes) is not None:
-            for hint in self._index_hints:
-                indexes.take(hint)
-            for key in self._written:
-                indexes.note_written(key)
-        self._index_hints, self._written = [], set()
         return count

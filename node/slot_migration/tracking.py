@@ -151,10 +151,11 @@ class ImportTracker:
             self.add(job, task.source, self._target.new_staging(task.slots))
         self._propagate(0, args)
 
-    def take_hint(self, hint: list[bytes]) -> None:
-        """Our primary passes on a hint of an import."""
+    def adopt_template(self, hint: list[bytes]) -> None:
+        """Our primary passes on a template of an import. All imports share it."""
         for tracked in self._tracked.values():
-            if tracked.staging is not None and tracked.staging.take_hint(hint):
+            if tracked.staging is not None:
+                tracked.staging.adopt_template(hint)
                 return
 
     def add(self, job: MigrationJob, source: str, staging: Staging) -> None:

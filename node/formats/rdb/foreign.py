@@ -40,14 +40,13 @@ _MAY_BE_IGNORED = 1
 _STEP_ITEMS = 256
 _VERSION_BITS = 10
 BEFORE_KEYS, AFTER_KEYS = 1, 2
-SEARCH_RECORDS = CATALOG, GRAPH, INDEXED_KEYS, INDEXES, DICTIONARIES = (
+SEARCH_RECORDS = CATALOG, GRAPH, INDEXES, DICTIONARIES = (
     b"shoal-search",
     b"shoal-graph",
-    b"shoal-indexed",
     b"ft_index0",
     b"scdtype00",
 )
-"""The names of three AUX fields and two module types: see `node.formats.rdb.search`."""
+"""The names of two AUX fields and two module types: see `node.formats.rdb.search`."""
 TEMPLATE_FIELD = b"shoal-template"
 """An AUX field with names that hashes share: see `node.persistence.template_hints`."""
 MEMBER_TTL = b"keydb-subexpire-when"

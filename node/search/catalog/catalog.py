@@ -20,7 +20,6 @@ import msgpack
 
 from node.base.errors import CommandError
 from node.search.catalog.definitions import arguments_of, parse_definition
-from node.search.catalog.skipping import Skipping
 from node.search.index.index import Index
 from node.search.index.schema import Schema
 
@@ -100,7 +99,6 @@ class CatalogOwner(Protocol):
     indexes: dict[bytes, Index]
     dictionaries: dict[bytes, set[bytes]]
     catalog: Catalog | None
-    skipping: Skipping
     may_be_stale: bool
     started_ms: int
     unreported_flush_ms: int

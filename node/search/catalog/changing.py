@@ -124,7 +124,7 @@ class DefinitionChange:
                 if commands:
                     client.rewrite(*commands)
                 return search.deletions.postpone(self._clients, client)
-        search.open_catalog().merge(edit.entries, scans=edit.scans)
+        search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
         if edit.entries:
             client.changed(EventClass.GENERIC, b"", b"")
         if self._name in _DROPPING:
@@ -148,9 +148,7 @@ class DefinitionChange:
             if client.moves_slots and search.exchange is not None:
                 search.exchange().announce(edit.entries)
             else:
-                search.open_catalog().merge(edit.entries, scans=edit.scans)
-                if client.is_loader and not edit.scans:
-                    search.indexes[command[1]].rescan(None)  # for the keys that are yet to load
+                search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
                 client.changed(EventClass.GENERIC, b"", b"")
         return OK
 

@@ -36,11 +36,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
-from gossip.slots import SlotSet
 from node.base.state import StateFlag
 from node.context import NodeContext
 from node.dispatch.propagation import TO_FILES, PropagationLog
-from node.search.catalog.catalog import BUCKETS, INDEX, CatalogEntry, CatalogOwner, decode, encode
+from node.search.catalog.catalog import BUCKETS, CatalogEntry, CatalogOwner, decode, encode
 from node.search.catalog.feed import CatalogFeed
 
 if TYPE_CHECKING:
@@ -112,9 +111,6 @@ class CatalogExchange:
         if entries and (news := self._search.open_catalog().merge(entries, scans=scans)):
             self._changes.total += 1
             self._propagation.propagate(0, [b"FT._MERGE", encode(news)], TO_FILES)
-            for name in [] if scans else [each.key[1] for each in news if each.key[0] == INDEX]:
-                for hint in self._search.skipping.indexed_hints(SlotSet.all(), name):
-                    self._propagation.propagate(0, [b"PING", hint], TO_FILES)
             self.feed.add(news)
 
     def announce(self, entries: Sequence[CatalogEntry], *, scans: bool = True) -> None:

@@ -16,20 +16,10 @@ from typing import IO
 
 import msgpack
 
-from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.formats.rdb import search as layout
 from node.formats.rdb.file import Aux, RdbWriter
-from node.formats.rdb.foreign import (
-    AFTER_KEYS,
-    BEFORE_KEYS,
-    CATALOG,
-    DICTIONARIES,
-    GRAPH,
-    INDEXED_KEYS,
-    INDEXES,
-    ModuleAux,
-)
+from node.formats.rdb.foreign import AFTER_KEYS, BEFORE_KEYS, CATALOG, DICTIONARIES, GRAPH, INDEXES, ModuleAux
 from node.observe.log import Log
 from node.search.catalog.catalog import BUCKETS, WORD, Catalog, CatalogEntry, CatalogOwner, decode
 from node.search.catalog.definitions import arguments_of, flags_of, parse_definition
@@ -48,8 +38,6 @@ _ELEMENT_BYTES = (4, 8, 2, 2, 1, 1)
 def records_before_keys(search: CatalogOwner, writer: RdbWriter, is_for_redis: bool) -> Iterator[bytes]:
     """Returns the definitions as of this call, in pieces."""
     pieces = _after_header(partial(writer.begin_aux, CATALOG), search.open_catalog().dump())
-    hints = search.skipping.indexed_hints(SlotSet.all())
-    pieces = chain(pieces, map(partial(writer.aux, INDEXED_KEYS), hints))
     if not (is_for_redis and search.indexes):
         return pieces
     schemas = [index.schema for index in search.indexes.values()]
@@ -144,8 +132,6 @@ def _take(search: CatalogOwner, records: Sequence[Aux | ModuleAux], log: Log) ->
                 log.warning(f"{wrong}.")
             else:
                 _take_graphs(search, [each.value for each in own if each.name == GRAPH], log)
-                for hint in (each.value for each in own if each.name == INDEXED_KEYS):
-                    search.skipping.take(hint)
                 return
     for theirs in records:
         if isinstance(theirs, ModuleAux) and theirs.name in layout.REDIS_VERSIONS:

@@ -2,9 +2,6 @@
 
 A *scan* indexes the keys of slots that came or went without a signal for each: at first all of them, later
 those of a file or a migration. A query waits for the scan by doing its steps, so it misses no key.
-
-After SKIPINITIALSCAN, a key in `skipped_slots` is indexed only once it is written. A scan leaves those slots
-out, so a copy must be told which of their keys to `include` (`node.search.catalog.skipping`).
 """
 
 from __future__ import annotations
@@ -12,9 +9,8 @@ from __future__ import annotations
 import math
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
-from itertools import chain
 from time import monotonic_ns
 from typing import IO
 
@@ -30,7 +26,6 @@ from node.search.index.expansion import matching_terms, similar_terms
 from node.search.index.graph_snapshot import GraphSnapshot
 from node.search.index.indexer import Column, Indexer
 from node.search.index.iterators import Everything, Term
-from node.search.index.key_queue import KeyQueue, batches_of
 from node.search.index.languages import Stems
 from node.search.index.numbers import Numbers
 from node.search.index.phonetics import PhoneticIndex
@@ -82,8 +77,6 @@ class Index:
         self.text_fields: list[Field] = []
         self._weights: dict[tuple[frozenset[bytes] | None, int], bytes] = {}
         self._unscanned = SlotSet()
-        self.skipped_slots = SlotSet()
-        self._included = KeyQueue()
         self._slots_left = 0  # of the scan's current pass
         self.lacks_keys = False  # if not, the scan is only for `_added`
         self._lacks_all = False  # the scan is of all slots, not only of some that have moved
@@ -106,7 +99,7 @@ class Index:
             self._add_field(field)
             self._added.add(field.name)
         if added:
-            self._unscanned, self.skipped_slots = SlotSet.all(), SlotSet()
+            self._unscanned = SlotSet.all()
         return True
 
     def _add_field(self, field: Field) -> None:
@@ -245,44 +238,6 @@ class Index:
             raise ValueError("the index has no such vector field")
         self.vectors[name].load(piece)
 
-    # Skipped keys
-
-    def included_keys(self, slots: SlotSet) -> Iterator[list[bytes]]:
-        """The keys of these skipped slots that are indexed or queued as of this call, and maybe of others."""
-        view = View(self.documents, 0, _marks_of(slots), ())
-        found = (view.keys_marked(hits, 1) for hits in windows(view, Everything(view)))
-        return chain(self._included.copy(), chain.from_iterable(map(batches_of, found)))
-
-    def skips(self, key: bytes) -> bool:
-        return not self._included and self._is_in_skipped_slot(key) and self.indexer.lacks(key)
-
-    def _is_in_skipped_slot(self, key: bytes) -> bool:
-        return self._database.key_slot(key) in self.skipped_slots
-
-    def include(self, keys: list[bytes]) -> None:
-        self._included.add(keys)
-        self.lacks_keys = True
-
-    def note_written(self, key: bytes) -> None:
-        """Includes a key that has changed without a signal."""
-        if key.startswith(self.indexer.prefixes) and self._is_in_skipped_slot(key):
-            if key in (self._database.slots[self._database.key_slot(key)] or ()):
-                self._included.loose.add(key)
-                self.lacks_keys = True
-            else:
-                self._included.loose.discard(key)
-
-    def skip(self, keys: list[bytes]) -> None:
-        """Takes keys out of the index until they are written."""
-        slots = SlotSet(map(self._database.key_slot, keys)) - self.skipped_slots
-        self.skipped_slots |= slots
-        if self.lacks_keys or self._added:  # the scan may have yet to find their neighbours
-            for key in chain.from_iterable(self._database.slots[slot] or () for slot in slots):
-                self.note_written(key)
-        for key in keys:
-            self._included.loose.discard(key)
-            self.indexer.remove(key)
-
     # Background work
 
     def rescan(self, slots: list[int] | None) -> None:
@@ -303,7 +258,7 @@ class Index:
         if self.is_dropped:
             is_being_saved = any(each.is_being_saved for each in self.vectors.values())
             return not self.documents.has_readers and not is_being_saved
-        if (self._unscanned or self.lacks_keys) and not self._scan:
+        if self._unscanned and not self._scan:
             return may_begin_scan
         if self._scan or self._upkeep:
             return True
@@ -335,7 +290,7 @@ class Index:
             self.is_closed = not any(store.close_some() for store in stores)
             if self.is_closed:
                 self.indexer.close()
-        elif self._unscanned or self.lacks_keys or self._scan:
+        elif self._unscanned or self._scan:
             self._scan_some()
         else:
             self.purge_some()
@@ -369,16 +324,16 @@ class Index:
             self._scan = None
 
     def _scan_all(self) -> Steps[None]:
-        while self._unscanned or self._included:
+        while self._unscanned:
             scanning, self._unscanned = self._unscanned, SlotSet()
-            self._slots_left, start, slots = len(scanning), 0, _marks_of(scanning)
+            self._slots_left, marks = len(scanning), bytearray(SLOT_COUNT)
+            for first, last in scanning.ranges():
+                marks[first : last + 1] = b"\1" * (last + 1 - first)
+            start, slots = 0, bytes(marks)
             while (keys := self.documents.keys_in(slots, start, 8 * _STEP_KEYS)) is not None:
                 start += 8 * _STEP_KEYS
                 yield from self._update(keys)
-            for keys in self._included.drain():
-                yield from self._update(keys)
-            scanning -= self.skipped_slots
-            keys, marks = [], _marks_of(scanning)
+            keys = []
             if self._database.count < len(scanning) // 2:  # most slots are empty
                 visited = array("H", (slot for slot, _ in self._database.slots.filled() if marks[slot]))
             else:
@@ -425,14 +380,6 @@ class Index:
                 yield
         while self.documents.purge_some():
             yield
-
-
-def _marks_of(slots: SlotSet) -> bytes:
-    """A byte for each slot: 1 for these, else 0."""
-    marks = bytearray(SLOT_COUNT)
-    for first, last in slots.ranges():
-        marks[first : last + 1] = b"\1" * (last + 1 - first)
-    return bytes(marks)
 
 
 def _weights_of(field: Field) -> tuple[float, float, float]:

@@ -352,14 +352,6 @@ cdef class Indexer:
         documents.has_expiries |= record[0] & TIMED != 0
         self.indexing_ns += now_ns() - start_ns
 
-    def lacks(self, bytes key not None):
-        """Whether the key has a prefix of the index, but no document."""
-        return key.startswith(self.prefixes) and self._documents.of_key(key, len(key), hash_of(key, len(key))) == NO_DOC
-
-    def remove(self, bytes key not None):
-        cdef uint64_t hashed = hash_of(key, len(key))
-        self._remove(key, hashed, self._documents.of_key(key, len(key), hashed))
-
     cdef bint _read(self, bytes key, const char* record, float* score, int* language) except -1:
         """Reads a key's fields; False if it is not to be indexed."""
         cdef Column column = None

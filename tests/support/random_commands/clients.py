@@ -99,7 +99,11 @@ def turns(seed: int, request_count: int, *, prefix: bytes = b"") -> list[Turn]:
 
 
 def has_exact_copies(step: Step) -> bool:
-    """An RDB cannot tell a stream that was given Redis's default settings from one without settings."""
+    """An RDB cannot tell a stream that was given Redis's default settings from a stream without settings. A
+    copy of an index has the keys that SKIPINITIALSCAN left out.
+    """
+    if any(b"SKIPINITIALSCAN" in map(bytes.upper, request) for request in step):
+        return False
     has_default = any(b"XCFGSET" in request and b"100" in request for request in step)
     return not has_default and SAME_EVERYWHERE.isdisjoint(step[0][:3])
 

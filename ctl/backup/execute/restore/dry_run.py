@@ -6,7 +6,7 @@ of modules, and a temporary node checks function libraries and search definition
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 
@@ -158,9 +158,6 @@ class DryRunLoader(KeyLoader):
         self._target = target
 
     async def _send_templates(self, _nodes: set[Address], /) -> None:
-        pass
-
-    async def _send_skipped(self, _written: Iterable[Entry], /) -> None:
         pass
 
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:

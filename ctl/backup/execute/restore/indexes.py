@@ -65,7 +65,6 @@ class IndexLoader:
         self._aliases: set[bytes] = set()  # that came from the source
         self._index_of: dict[bytes, bytes] = {}  # by each alias of the source, even if it was left out
         self._words: set[tuple[bytes, bytes]] = set()  # of the source, with their dictionaries
-        self.skipping: set[bytes] = set()  # the indexes that skip keys, for which a scan may lack memory
         self.skips_temporary = True  # such an index is then no failure
         self._lock = trio.Lock()
 
@@ -101,14 +100,6 @@ class IndexLoader:
                 self._outcome.definitions["search indexes"] = refused.text.decode().removeprefix("ERR ")
             else:
                 await self._apply(commands)
-
-    def has_created(self, name: bytes) -> bool:
-        return name in self._created and name not in self._shared
-
-    async def wait_for_scan(self, name: bytes) -> None:
-        """Gives an index some time for the keys that the cluster has already."""
-        query = "FT.SEARCH", name, "*", "LIMIT", 0, 0, "TIMEOUT", round(CALL_TIMEOUT_S * 1000 / 2)
-        await self._routes.fleet.pipeline(self._routes.owner(0), [query], timeout_s=CALL_TIMEOUT_S)
 
     def _note(self, *notes: str) -> None:
         self._outcome.notes += [note for note in notes if note not in self._outcome.notes]
@@ -169,8 +160,7 @@ class IndexLoader:
             return
         why = await self._refusal(argv)
         if "already exists" in why and self._replaces(b"FT.DROPINDEX", name):
-            may_stay = name in self.skipping and not await self._difference(argv, synonyms)
-            why = "" if may_stay else await self._replace(argv)
+            why = await self._replace(argv)
         elif (
             "already exists" in why
             and self._existing == "refuse"

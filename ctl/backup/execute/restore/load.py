@@ -32,7 +32,6 @@ import trio
 from ctl.backup.execute.restore.compaction_rules import NEEDS_ONE_SLOT, SERIES, RuleTracker, source_of
 from ctl.backup.execute.restore.indexes import IndexLoader
 from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, rewritten
-from ctl.backup.execute.restore.skipped_keys import SkippedKeys, send_skipped
 from ctl.backup.execute.restore.templates import TemplateSender
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestoreResult
@@ -202,18 +201,12 @@ class KeyLoader:
                 elif entry.expire_at_ms is not None:
                     self.expiring[entry.expire_at_ms // EXPIRY_STEP_MS] += 1
                 self.outcome.size_bytes += _size_bytes(entry)
-            pairs = zip(batch.entries, answers, strict=True)
-            await self._send_skipped(entry for entry, answer in pairs if answer.reply == b"OK")
             self._on_written(batch.size_bytes, len(batch.entries))
 
     async def _send_templates(self, nodes: set[Address], /) -> None:
         """A dry run overrides this."""
         for node in nodes:
             await self.templates.send(self.routes.fleet, node)
-
-    async def _send_skipped(self, written: Iterable[Entry], /) -> None:
-        """A dry run overrides this."""
-        await send_skipped(self.routes, written)
 
     async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         """Writes the entries, except for the large ones that would be sent in vain."""
@@ -466,7 +459,6 @@ class RdbFeeder:
         self._functions = functions
         self._databases = databases
         self._has_catalog = False
-        self._skipped = SkippedKeys(functions.indexes)
         self._pending_bytes = 0  # fed since the last item
 
     async def feed(self, pieces: AsyncIterator[bytes], owned: OwnedKeyFilter | None = None) -> None:
@@ -497,7 +489,7 @@ class RdbFeeder:
                 await self._functions.load(item)
             elif isinstance(item, Catalog | ModuleAux):
                 if self._databases.goal(0) == 0 and not self._has_catalog:  # which has all, and comes first
-                    await self._skipped.load_indexes(item, self.cutter.index_hints)
+                    await self._functions.indexes.load(item)
                 elif not self._has_catalog:
                     self._functions.indexes.leave_out()
                 self._has_catalog |= isinstance(item, Catalog)
@@ -516,7 +508,7 @@ class RdbFeeder:
                 raise CtlError(text, CHOOSE_DATABASE)
             else:
                 self._loader.outcome.others[item.db, "key"] += 1
-        await self._loader.add(self._skipped.marked(entries))
+        await self._loader.add(entries)
 
     def _is_settled(self, key: bytes) -> bool:
         """False during an import of its slot: the file of the slot's owner has the key."""
