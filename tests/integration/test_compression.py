@@ -304,9 +304,9 @@ def test_pages_of_rare_layouts_fit_again_after_a_restart() -> None:
 
 def test_pages_among_tokens_fit_again_after_a_restart() -> None:
     with Node(config=ON) as node:
-        client = restart_with_pages(node, tokens=8000)
+        client = restart_with_pages(node, tokens=30_000)
         wait_until(lambda: not (info := client.info())["loading"] and counted_bytes(info) < info["maxmemory"])
-        assert client.dbsize() == 11_001
+        assert client.dbsize() == 33_001
 
 
 def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> None:
