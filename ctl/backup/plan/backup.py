@@ -272,6 +272,7 @@ class OwnedKeyFilter:
     """Which keys of a node's snapshot are in its own `slots`."""
 
     def __init__(self, slots: SlotSet, *, has_unsharded: bool) -> None:
+        self.slots = slots
         self._has_unsharded = has_unsharded
         self._table = bytearray(SLOT_COUNT)
         for first, last in slots.ranges():

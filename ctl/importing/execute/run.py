@@ -374,7 +374,7 @@ async def copy_by_scan(
         require_data_server(node, info)
         if "shoal_version" in info:
             [templates] = await fleet.pipeline(node, [("_TEMPLATES",)])
-            loader.templates.add(map(_bulk, templates) if isinstance(templates, list) else ())
+            loader.templates.add(map(_bulk, templates) if isinstance(templates, list) else (), owned)
         for db, keys in databases_to_scan(info).items():
             if (goal := databases.goal(db)) is not None:
                 await copy_database(db, goal)

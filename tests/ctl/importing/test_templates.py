@@ -29,3 +29,14 @@ def test_templates_come_with_the_keys(ctl: Any, tmp_path: Path) -> None:
             target.call("MEMORY", "PURGE")
             ctl(verb, "--yes", "--addr", target.address, *arguments)
             assert sharing_count(target) == LISTS, arguments
+
+
+def test_a_shard_gets_no_templates_of_the_others(ctl: Any, tmp_path: Path) -> None:
+    with Cluster(shards=2, replicas=0) as cluster:
+        other = cluster.primary_of("a")
+        other.call("SET", "a", 1)
+        fill_rare_lists(cluster.primary_of("b"))
+        ctl("backup", "--addr", other.address, str(tmp_path / "backup"))
+        ctl("restore", "--yes", "--replace", "--addr", other.address, str(tmp_path / "backup"))
+        hinted = [each for each in cluster.primaries if b"_hint" in each.call("INFO", "commandstats")]
+        assert hinted == [cluster.primary_of("b")]

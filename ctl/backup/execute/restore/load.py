@@ -97,7 +97,7 @@ class KeyLoader:
         self.first_keys: dict[tuple[Address, int], dict[bytes, int | None]] = {}
         """The first batch of each node and database, with expiry times. A later flush removes these."""
         self.series = RuleTracker()
-        self.templates = TemplateSender()
+        self.templates = TemplateSender(routes)
         self._existing = existing
         self._on_written = on_written
         self._refits = Reencoder()
@@ -206,7 +206,7 @@ class KeyLoader:
     async def _send_templates(self, nodes: set[Address], /) -> None:
         """A dry run overrides this."""
         for node in nodes:
-            await self.templates.send(self.routes.fleet, node)
+            await self.templates.send(node)
 
     async def _send(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         """Writes the entries, except for the large ones that would be sent in vain."""
@@ -482,7 +482,7 @@ class RdbFeeder:
     async def _take(self, items: list[Item], owned: OwnedKeyFilter | None) -> None:
         entries, selection = [], self._databases.selection
         is_filtered = selection.filters_keys
-        self._loader.templates.add(self.cutter.templates)
+        self._loader.templates.add(self.cutter.templates, owned)
         self.cutter.templates.clear()
         for item in items:
             if isinstance(item, Library):
