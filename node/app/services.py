@@ -478,6 +478,7 @@ class Services:
             new_client=self.new_client,
             table=lambda: self.table,
             reservations=self.reservations,
+            indexes=self.search,
         )
         self.cron.every_second.append(migrations.every_second)
         return migrations

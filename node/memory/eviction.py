@@ -293,12 +293,12 @@ class Eviction:
             self.exceeded_s += self._exceeding_s()
             self._exceeded_since_s = None
 
-    def is_over_limit(self) -> bool:
-        """Measures now, and returns whether memory use is above the limit."""
+    def is_over_limit(self, reserved_bytes: int = 0) -> bool:
+        """Measures now, and returns whether memory use and `reserved_bytes` exceed the limit."""
         if not self._limit_bytes:
             return False
         self._watch.measure()
-        over_bytes = self._over_bytes(self.not_counted_bytes())
+        over_bytes = self._over_bytes(self.not_counted_bytes()) + reserved_bytes
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
         self._purge_for(over_bytes)
         if over_bytes > 0 and not self.is_making_room():  # the import that asks now fails

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 
+from gossip.slots import SlotSet
 from node.acl.service import Acl
 from node.acl.uses import Access
 from node.base.errors import CommandError
@@ -241,6 +242,19 @@ class Search:
     def is_indexing(self) -> bool:
         return any(index.lacks_keys for index in self.indexes.values())
 
+    def _memory_bytes(self) -> int:
+        return sum(index.memory_bytes() for index in self.indexes.values())
+
+    def live_bytes(self) -> int:
+        return self._memory_bytes() - self.dead_bytes()
+
+    def bytes_in(self, slots: SlotSet) -> Steps[int]:
+        """Estimates what all indexes hold for the keys of these slots."""
+        size_bytes = 0
+        for index in list(self.indexes.values()):
+            size_bytes += yield from index.bytes_in(slots)
+        return size_bytes
+
     def dead_bytes(self) -> int:
         """Estimates what purges of all indexes would free."""
         return total_dead_bytes()
@@ -258,7 +272,6 @@ class Search:
 
     def info(self) -> Fields:
         figures = [index.statistics() for index in self.indexes.values()]
-        sizes = [size for each in figures for name, size in each.items() if name.endswith("_bytes")]
         return [
             ("search_number_of_indexes", len(figures)),
             (
@@ -266,7 +279,7 @@ class Search:
                 sum(each["unscanned_slots"] > 0 for each in figures),
             ),
             ("search_total_num_docs_in_indexes", sum(each["documents"] for each in figures)),
-            ("search_used_memory_indexes", sum(sizes)),
+            ("search_used_memory_indexes", self._memory_bytes()),
         ]
 
     def _retire(self, index: Index) -> None:

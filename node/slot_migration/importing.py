@@ -138,6 +138,8 @@ class Import:
             self.fail(OUT_OF_MEMORY)
         elif is_message and protocol.is_template_hint(argv) and self._takes_data:
             self.staging.adopt_template(argv)
+        elif is_message and argv[2:-1] == [b"CAPA", protocol.ENTRIES]:
+            self.staging.index_bytes = max(parse_integer(argv[-1]) or 0, 0)
         elif is_message:
             self._heard(argv[2].upper(), argv[3:])
         elif not (self.job.ended or self.is_published) and self.job.state is not MigrationState.CLEANING_UP:

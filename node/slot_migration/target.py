@@ -29,6 +29,7 @@ from node.slot_migration.admission import ImportAdmission
 from node.slot_migration.cleanup import SlotCleanup
 from node.slot_migration.flushes import FlushWatch, Watcher
 from node.slot_migration.importing import CANNOT_TAKE_OVER, OUT_OF_MEMORY, Import, deletions
+from node.slot_migration.index_room import IndexRoom
 from node.slot_migration.job import MigrationJob, MigrationState
 from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import check_can_start, owned
@@ -44,7 +45,7 @@ FINISH_AT_ONCE_KEYS = 20_000
 class MemoryLimit(Protocol):
     """See `node.memory.eviction`."""
 
-    def is_over_limit(self) -> bool: ...
+    def is_over_limit(self, reserved_bytes: int) -> bool: ...
     def is_making_room(self) -> bool: ...
     def postpone(self, client: Client, argv: list[bytes]) -> Block: ...
 
@@ -76,6 +77,7 @@ class MigrationTarget:
         start: Callable[[Callable[[], Awaitable[None]]], None],
         table: Callable[[], CommandTable],
         new_client: Callable[[int], Client],
+        index_room: IndexRoom,
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -95,6 +97,7 @@ class MigrationTarget:
         self._admission = admission
         self._start_task = start
         self._table = table
+        self._index_room = index_room
         self._new_client = new_client
         self._imports: dict[bytes, Import] = {}  # by name, until clients are served
         self._postponed: set[Import] = set()  # pulls that wait for admission, unknown to our replicas
@@ -249,6 +252,7 @@ class MigrationTarget:
 
     def publish(self, staging: Staging) -> int:
         """Makes the staged keys visible; returns their number."""
+        self._index_room.reserve(staging.index_bytes)
         self._slot_cleanup.take(staging.slots)
         self._slot_cleanup.finish(staging.slots)
         return staging.publish()
@@ -369,7 +373,8 @@ class MigrationTarget:
         command.run(client, argv)
 
     def out_of_memory(self) -> bool:
-        return self.memory.is_over_limit()
+        announced_bytes = sum(each.staging.index_bytes for each in self._running())
+        return self.memory.is_over_limit(announced_bytes + self._index_room.reserved_bytes())
 
     def is_making_room(self) -> bool:
         return self.memory.is_making_room()

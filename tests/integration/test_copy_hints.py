@@ -1,11 +1,12 @@
-"""Copies share the templates of their originals."""
+"""Copies share the templates of their originals, and have room for their entries in search indexes."""
 
 from __future__ import annotations
 
 import pytest
 
+from gossip.slots import key_slot
 from shared_names import LISTS, fill_rare_lists, sharing_count
-from shoal.testing import Node
+from shoal.testing import Cluster, Node
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -39,3 +40,27 @@ def test_migrate_needs_no_permission_for_hints():
         for key in source.call("KEYS", "*"):
             source.call("MIGRATE", "127.0.0.1", target.port, key, 0, 60_000)
         assert (source.call("DBSIZE"), target.call("DBSIZE")) == (0, LISTS)
+
+
+def test_an_atomic_move_needs_room_for_the_entries_of_its_documents():
+    fill = """for key = 1, 3000 do
+        local words = {}
+        for at = 1, 20 do words[at] = 'w' .. key .. 'x' .. at end
+        redis.call('HSET', KEYS[1] .. key, 't', table.concat(words, ' '))
+    end"""
+
+    def move(limit: str) -> bytes:
+        target.call("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", "allkeys-random")
+        source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.node_id)
+        for node in (source, target):
+            [state] = wait_until(lambda node=node: ends & {*node.call("CLUSTER", "GETSLOTMIGRATIONS")[0]})
+        return state
+
+    slot, ends = key_slot(b"b"), {b"failed", b"success"}
+    with Cluster(shards=2, replicas=0, config={"cluster-node-timeout": 60_000}) as cluster:
+        source, target = cluster.primaries
+        source.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        source.call("EVAL", fill, 1, "{b}")
+        assert move("3mb") == b"failed"
+        assert move("8mb") == b"success"
+        assert target.call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [3000] == [target.call("DBSIZE")]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from array import array
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from time import monotonic_ns
 from typing import IO
@@ -210,6 +210,28 @@ class Index:
             "unscanned_slots": min(len(self._unscanned) + self._slots_left, SLOT_COUNT),
         }
 
+    def memory_bytes(self) -> int:
+        return sum(size for name, size in self.statistics().items() if name.endswith("_bytes"))
+
+    def bytes_in(self, slots: SlotSet) -> Steps[int]:
+        """Estimates the entries of these slots' keys, by their share of the documents."""
+        if self.is_dropped or not self.documents.count:
+            return 0
+        mean_bytes, count = max(self.memory_bytes() - self.indexer.dead_bytes, 0) / self.documents.count, 0
+        for keys in self._keys_in(_marks_of(slots)):
+            count += len(keys)
+            yield
+        return int(mean_bytes * count)
+
+    def _keys_in(self, marks: bytes) -> Iterator[list[bytes]]:
+        """The indexed keys of the marked slots, in batches."""
+        start = 0
+        while (
+            not self.is_dropped and (keys := self.documents.keys_in(marks, start, 8 * _STEP_KEYS)) is not None
+        ):
+            start += 8 * _STEP_KEYS
+            yield keys
+
     def _view(self, scope: KeyScope) -> View:
         now_ms = self._clock.now_ms
         if self.indexer.field_expiries:
@@ -326,12 +348,8 @@ class Index:
     def _scan_all(self) -> Steps[None]:
         while self._unscanned:
             scanning, self._unscanned = self._unscanned, SlotSet()
-            self._slots_left, marks = len(scanning), bytearray(SLOT_COUNT)
-            for first, last in scanning.ranges():
-                marks[first : last + 1] = b"\1" * (last + 1 - first)
-            start, slots = 0, bytes(marks)
-            while (keys := self.documents.keys_in(slots, start, 8 * _STEP_KEYS)) is not None:
-                start += 8 * _STEP_KEYS
+            self._slots_left, marks = len(scanning), _marks_of(scanning)
+            for keys in self._keys_in(marks):
                 yield from self._update(keys)
             keys = []
             if self._database.count < len(scanning) // 2:  # most slots are empty
@@ -380,6 +398,13 @@ class Index:
                 yield
         while self.documents.purge_some():
             yield
+
+
+def _marks_of(slots: SlotSet) -> bytes:
+    marks = bytearray(SLOT_COUNT)
+    for first, last in slots.ranges():
+        marks[first : last + 1] = b"\1" * (last + 1 - first)
+    return bytes(marks)
 
 
 def _weights_of(field: Field) -> tuple[float, float, float]:
