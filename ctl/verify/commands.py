@@ -69,10 +69,10 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
         cluster.credentials,
         selection,
         options["ignore_extra"],
-        options["timeout"],
-        options["pause"],
-        1000 * options["ttl_tolerance"],
-        options["file_format"],
+        timeout_s=options["timeout"],
+        pause_s=options["pause"],
+        ttl_tolerance_ms=1000 * options["ttl_tolerance"],
+        file_format=options["file_format"],
     )
 
     async def verify(on_progress: Callable[[TransferProgress], None]) -> VerifyReport:
