@@ -39,7 +39,9 @@ for what it has loaded (`node.memory.compression`).
 Nothing is evicted for the dead entries of search indexes. A purge reads a whole index, so it must not run
 for every write: dead entries do not count up to `DEAD_SHARE` of the limit. A full node purges any more before
 it evicts, refuses writes or fails an import. Writers run its steps, and so cannot outrun it. The room that
-dead documents leave in arrays is only reused, and does not count up to `VACANT_SHARE`.
+dead documents leave in arrays is only reused, and does not count up to `VACANT_SHARE`. A dropped index is
+freed before any key. Dead entries are only estimated, so the index of a copy may count up to `DEAD_SHARE`
+more; that excess is deferred (see below).
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction.
 
@@ -120,6 +122,10 @@ class Indexes(Protocol):
     def dead_bytes(self) -> int: ...
     def vacant_bytes(self) -> int: ...
     def purge_some(self) -> bool: ...
+    def live_bytes(self) -> int: ...
+    def is_indexing(self) -> bool: ...
+    def dropped_bytes(self) -> int: ...
+    def free_dropped(self) -> bool: ...
 
 
 class DeferredUses:
@@ -180,6 +186,7 @@ class Eviction:
         self._queries = queries
         self._indexes = indexes
         self._is_purging = False
+        self._is_new_index = False  # a copy is indexing its keys
         self._timers = context.timers
         self._propagation = propagation
         self._snapshots = snapshots
@@ -240,7 +247,7 @@ class Eviction:
         self.start_afresh()
 
     def _follow_limit(self, limit_bytes: int) -> None:
-        self._is_new_copy, self._sharing = False, iter(())
+        self._is_new_copy, self._is_new_index, self._sharing = False, False, iter(())
         self._set_limit(limit_bytes)
         if limit_bytes and (used_bytes := self._watch.measure().used_bytes) > limit_bytes:
             self._left_bytes = used_bytes - limit_bytes
@@ -340,6 +347,8 @@ class Eviction:
         self._deferred.count_some()
         if self._is_new_copy and self.is_allowed():
             self._settle_copy()
+        if self._is_new_index:
+            self._settle_indexes()
         if self._compaction is not None and self.is_allowed():
             if next(self._compaction, False):
                 self._go_on_soon()
@@ -378,6 +387,16 @@ class Eviction:
         uses_bytes = _USE_BYTES * sum(each.count for each in self._databases)
         if self._accesses.usage() and 0 < over_bytes <= uses_bytes:
             self._deferred.add(min(over_bytes + self._margin_bytes, uses_bytes))
+        self._is_new_index = self._indexes.is_indexing() or self._indexes.live_bytes() > 0
+
+    def _settle_indexes(self) -> None:
+        """Gives a copy the allowance that its original may have used, if it does not fit otherwise."""
+        self._is_new_index = self._indexes.is_indexing()
+        if not self._is_new_index:
+            self._watch.measure()
+        if self._over_bytes(self.not_counted_bytes()) > -self._margin_bytes:
+            allowance_bytes = min(int(DEAD_SHARE * self._limit_bytes), self._indexes.live_bytes())
+            self._deferred.add(max(allowance_bytes - self._deferred.size_bytes(), 0))
 
     def worker_quota(self) -> tuple[int, int, int] | None:
         """Decides how a worker evicts; None if the main thread must call `relieve` instead.
@@ -388,6 +407,8 @@ class Eviction:
         if not self._evicts or self._left_bytes or not self._lazyfree.is_idle or not self.is_allowed():
             return None
         if self._is_new_copy or self._compaction is not None or self._counted_dead_bytes():
+            return None
+        if self._is_new_index or self._indexes.dropped_bytes():
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
@@ -436,7 +457,7 @@ class Eviction:
         if not self._lazyfree.is_idle and self._lazyfree.work(LAZYFREE_S):  # this may be enough
             self._go_on_soon()
             return True
-        if self._compaction is not None:
+        if self._compaction is not None or self._free_dropped_indexes(not_counted_bytes):
             return True
         if next(self._sharing, False):
             self._go_on_soon()
@@ -458,6 +479,15 @@ class Eviction:
             return True
         if StateFlag.OUT_OF_MEMORY not in self._server_state:
             self._watch.measure()  # never begin to refuse on an old figure
+        return False
+
+    def _free_dropped_indexes(self, not_counted_bytes: int) -> bool:
+        """Returns whether that has removed the excess, or may yet."""
+        end_s = time.thread_time() + GROWTH_S
+        while self._indexes.free_dropped():
+            if self._over_bytes(not_counted_bytes) <= 0 or time.thread_time() > end_s:
+                self._go_on_soon()
+                return True
         return False
 
     def _purge_for(self, over_bytes: int) -> int:
@@ -537,7 +567,8 @@ class Eviction:
 
     def _harmless_bytes(self) -> int:
         """All memory that evicts nothing."""
-        return self.not_counted_bytes() + self._watch.exempt_bytes() + self._counted_dead_bytes()
+        index_bytes = self._counted_dead_bytes() + self._indexes.dropped_bytes()
+        return self.not_counted_bytes() + self._watch.exempt_bytes() + index_bytes
 
     def info_stats(self) -> Sources:
         """Fields of INFO stats."""

@@ -19,6 +19,7 @@ from node.dataset.database import Database
 from node.dispatch.effects import Effects
 from node.dispatch.prefixes import add_function, remove_function
 from node.dispatch.propagation import PropagationLog
+from node.engine.core.memory import counted_bytes
 from node.formats.rdb.file import Aux, RdbWriter
 from node.formats.rdb.foreign import BEFORE_KEYS, ModuleAux
 from node.formats.rdb.primitives import RdbDialect
@@ -70,7 +71,7 @@ class Search:
         self.may_be_stale = False
         self.started_ms, self.unreported_flush_ms = context.clock.now_ms, 0
         self._by_name: dict[bytes, Index] = {}  # also by alias
-        self._dropped: list[Index] = []
+        self._dropped: dict[Index, int] = {}  # with the bytes that each has yet to free
         self._unpolled: list[Index] = []
         self._clock = context.clock
         self._state = context.server_state
@@ -263,6 +264,17 @@ class Search:
         """The room that all indexes keep for further documents."""
         return total_vacant_bytes()
 
+    def dropped_bytes(self) -> int:
+        """Estimates what `free_dropped` can free."""
+        return sum(size_bytes for index, size_bytes in self._dropped.items() if index.has_work())
+
+    def free_dropped(self) -> bool:
+        """Frees a part of a dropped index; False if there is none that queries have left."""
+        index = next((each for each in self._dropped if each.has_work()), None)
+        if index is not None:
+            self._work_on(index)
+        return index is not None
+
     def purge_some(self) -> bool:
         """Does one step of a purge for a full node; False if none is worthwhile."""
         index = next((each for each in self.indexes.values() if each.can_make_room), None)
@@ -285,8 +297,8 @@ class Search:
     def _retire(self, index: Index) -> None:
         for prefix in index.indexer.prefixes:
             remove_function(self._effects.indexers, prefix, index.indexer.update)
+        self._dropped[index] = index.memory_bytes()
         index.is_dropped, self._unpolled = True, []
-        self._dropped.append(index)
 
     def _follow(self) -> None:
         indexes = self.indexes.values()
@@ -314,7 +326,13 @@ class Search:
             self._turn += 1
             index = busy[self._turn % len(busy)]
             self._state.is_eviction_due |= index.is_scanning
-            index.work()
-            if index.is_closed:
-                self._dropped.remove(index)
+            self._work_on(index)
         self._start_work()
+
+    def _work_on(self, index: Index) -> None:
+        before_bytes = counted_bytes()
+        index.work()
+        if index.is_closed:
+            del self._dropped[index]
+        elif index.is_dropped:
+            self._dropped[index] = max(self._dropped[index] + counted_bytes() - before_bytes, 1)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
+from rare_words import FILL_WITH_RARE_WORDS
 from shared_names import LISTS, fill_rare_lists, sharing_count
 from shoal.testing import Cluster, Node
 from waiting import wait_until
@@ -43,12 +44,6 @@ def test_migrate_needs_no_permission_for_hints():
 
 
 def test_an_atomic_move_needs_room_for_the_entries_of_its_documents():
-    fill = """for key = 1, 3000 do
-        local words = {}
-        for at = 1, 20 do words[at] = 'w' .. key .. 'x' .. at end
-        redis.call('HSET', KEYS[1] .. key, 't', table.concat(words, ' '))
-    end"""
-
     def move(limit: str) -> bytes:
         target.call("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", "allkeys-random")
         source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.node_id)
@@ -60,7 +55,7 @@ def test_an_atomic_move_needs_room_for_the_entries_of_its_documents():
     with Cluster(shards=2, replicas=0, config={"cluster-node-timeout": 60_000}) as cluster:
         source, target = cluster.primaries
         source.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
-        source.call("EVAL", fill, 1, "{b}")
+        source.call("EVAL", FILL_WITH_RARE_WORDS, 1, "{b}", 3000)
         assert move("3mb") == b"failed"
         assert move("8mb") == b"success"
         assert target.call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [3000] == [target.call("DBSIZE")]

@@ -12,6 +12,7 @@ import psutil
 import pytest
 
 from connections import RawClient, raw_client
+from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Node
 from waiting import wait_until
 
@@ -132,3 +133,41 @@ def test_a_query_that_the_system_has_no_memory_for_is_refused(filled: Node, full
     reply = full.call(*EVERYTHING)
     resource.prlimit(filled.pid, resource.RLIMIT_AS, limits)
     assert "OOM The system has too little memory" in str(reply)[:100]
+
+
+CREATE = ("FT.CREATE", "i", "SCHEMA", "t", "TEXT", "state", "TAG")
+COUNT_ALL = ("FT.SEARCH", "i", "*", "LIMIT", 0, 0, "TIMEOUT", 0)
+
+
+@pytest.fixture
+def rare_words() -> Iterator[Node]:
+    """Its index is most of its memory."""
+    with Node(config={"maxmemory-policy": "allkeys-lru", "maxmemory": "10mb"}) as node:
+        node.call(*CREATE)
+        node.call("EVAL", FILL_WITH_RARE_WORDS, 1, "", COUNT)
+        node.call(*COUNT_ALL)
+        yield node
+
+
+def leave_room(client: RawClient, size_bytes: int) -> None:
+    measure(client)
+    used_bytes = figure(client, "used_memory") - figure(client, "mem_not_counted_for_evict")
+    client.call("CONFIG", "SET", "maxmemory", used_bytes + size_bytes)
+
+
+def test_a_dropped_index_is_freed_before_any_key(rare_words: Node) -> None:
+    leave_room(client := raw_client(rare_words), 400_000)
+    client.send(b"".join(map(hiredis.pack_command, [("FT.DROPINDEX", "i"), CREATE, COUNT_ALL])))
+    assert [client.reply() for _ in range(3)] == [b"OK", b"OK", [COUNT]]
+    assert client.call("DBSIZE") == COUNT
+
+
+def test_a_restart_evicts_nothing_for_terms_that_were_taken_for_dead(rare_words: Node) -> None:
+    rare_words.call("EVAL", "for key = 1, 600 do redis.call('HSET', key, 'state', 'old') end", 0)
+    leave_room(raw_client(rare_words), 250_000)
+    rare_words.call("CONFIG", "REWRITE")
+    rare_words.call("SAVE")
+    rare_words.restart()
+    assert rare_words.call(*COUNT_ALL) == [COUNT]
+    rare_words.call("SET", "new", 1)
+    assert rare_words.call("DBSIZE") == COUNT + 1
