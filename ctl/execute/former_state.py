@@ -25,7 +25,7 @@ from ctl.plan.capacity import Capacity
 from ctl.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
 from ctl.plan.rolling import FormerSettings, FormerUsers
 from ctl.plan.users import Users, shared
-from ctl.snapshot import Address, Member, NodeView, server_name
+from ctl.snapshot import Address, Member, NodeView, keys_by_database, server_name
 from ctl.text import quoted
 from node.resp.client import LinkError, ReplyError
 
@@ -118,7 +118,7 @@ def require_same_data(
     It `was_limited` if `prevent_evictions` has stepped in.
     """
     files = [loaded_file([*each.items()]) for each in (former.values, now)]
-    if _lasting_keys(view.info) < _lasting_keys(former.info):  # otherwise the files have moved along
+    if _has_lost_keys(view.info, former.info):  # otherwise the files have moved along
         files = [f"{files[0]} in {former.values.get('dir')}", f"{files[1]} in {now.get('dir')}"]
     require_same_file(str(view.address), files[0], files[1], "resume")
     text = f"{view.address} restarted with another maxmemory or policy"
@@ -132,6 +132,12 @@ def require_same_data(
         )
     if was_limited:
         raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
+
+
+def _has_lost_keys(info: Mapping[str, str], former: Mapping[str, str]) -> bool:
+    """Keys with a TTL may have expired meanwhile, but hardly most of them. One may be ctl's lock."""
+    now, before = (sum(keys_by_database(each).values()) for each in (info, former))
+    return _lasting_keys(info) < _lasting_keys(former) or 2 * now < before - 1
 
 
 def _lasting_keys(info: Mapping[str, str]) -> int:

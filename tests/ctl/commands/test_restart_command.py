@@ -72,10 +72,12 @@ def test_resume_reports_another_data_file_once(ctl: Any, upgrade: Upgrade, port:
     ctl(*resume)
 
 
+@pytest.mark.parametrize("ttl", ["PERSIST a", "EXPIRE a 86400"])
 @pytest.mark.parametrize("has_data", [False, True])
 def test_another_directory_must_have_the_data(
-    ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path, has_data: bool
+    ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path, has_data: bool, ttl: str
 ) -> None:
+    send(port, ttl, *(f"SETEX {number} 86400 x" for number in range(5)))
     for name in ("nodes.conf", "dump.rdb")[: 1 + has_data]:
         (tmp_path / name).symlink_to(ctl.directory / str(port) / name)
     said = upgrade(f"--dir {tmp_path}", status=int(not has_data))
