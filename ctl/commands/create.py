@@ -41,6 +41,7 @@ from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import ZONE, Directive, parse_options
 from ctl.execute.local.start import start_nodes
+from ctl.execute.missed_rotation import require_rotated
 from ctl.plan.copy_users import differences
 from ctl.plan.create import Layout, plan_layout, with_voters
 from ctl.plan.durable import POLICY, durable_directives
@@ -231,7 +232,9 @@ def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
             cluster = there
             waiting = [node for node in there.nodes if not node.running]
             timeout_s = opts.timeout_s or STALL_S + START_S * len(waiting)
-            snapshot = run(lambda: start_nodes(there, waiting, on_event, timeout_s=timeout_s))
+            snapshot = run(
+                lambda: start_nodes(there, waiting, on_event, timeout_s=timeout_s, check=require_rotated)
+            )
             on_event(Note(EXISTS))
     created.show_local(
         snapshot,

@@ -10,6 +10,7 @@ from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, finished_cluster, json_option, run
 from ctl.errors import CtlError
 from ctl.execute.local.start import REPLACE_HINT, obstacles, start_nodes
+from ctl.execute.missed_rotation import require_rotated
 from ctl.render import json_output
 from ctl.render.cluster import print_status
 from ctl.render.console import say, stdout
@@ -35,7 +36,9 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
     if nodes and (lost := [node for node in wanted if node.port in skipped]):
         raise CtlError(f"cannot start node {lost[0].port}: {skipped[lost[0].port]}", REPLACE_HINT)
     with progress_with_notes(quiet=as_json) as (on_event, notes):
-        snapshot = run(lambda: start_nodes(cluster, wanted, on_event, timeout_s=timeout))
+        snapshot = run(
+            lambda: start_nodes(cluster, wanted, on_event, timeout_s=timeout, check=require_rotated)
+        )
     if as_json:
         started = [str(cluster.address(node)) for node in wanted if node.port not in skipped]
         say(json_output.text({"started": started, "notes": notes, **json_output.cluster(snapshot)}))

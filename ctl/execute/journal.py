@@ -230,6 +230,13 @@ def _is_stale(path: Path) -> bool:
     return f"-{AUTOPILOT}-" in path.name and not _is_locked(path)
 
 
+def is_interrupted(local: LocalCluster, verb: str) -> bool:
+    """Whether the cluster has a journal of this verb that no ctl is running."""
+    return any(
+        f"-{verb}-" in path.name and not _is_locked(path) for path in _paths(local.directory / JOURNALS)
+    )
+
+
 def at_work(found: UnfinishedChange) -> bool:
     """Whether a ctl on this machine is running this change now."""
     return found.path is not None and _is_locked(found.path)

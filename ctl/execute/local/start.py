@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 import trio
@@ -45,11 +45,17 @@ def obstacles(cluster: LocalCluster) -> dict[int, str]:
 
 
 async def start_nodes(
-    cluster: LocalCluster, nodes: Sequence[LocalNode], on_event: OnEvent, *, timeout_s: float
+    cluster: LocalCluster,
+    nodes: Sequence[LocalNode],
+    on_event: OnEvent,
+    *,
+    timeout_s: float,
+    check: Callable[[LocalCluster], Awaitable[None]],
 ) -> ClusterSnapshot:
     """Starts `nodes`; returns once every running node reports cluster_state:ok and replicas are in sync.
 
     Nodes that have an obstacle or are no longer members are reported in notes, and not waited for.
+    `check` runs once they answer, and raises if waiting would not help.
     Raises CtlError if a node exits or on a timeout; the nodes that were started keep running.
     """
     missing = "they do not answer"
@@ -72,6 +78,7 @@ async def start_nodes(
             async with Fleet(cluster.credentials) as fleet:
                 cluster = await _launch(cluster, nodes, fleet, on_event)
                 on_event(StageDone(title, round((trio.current_time() - started_at) * 1000)))
+                await check(cluster)
                 on_event(StageStarted("agree"))
                 running = [cluster.address(node) for node in cluster.running]
                 looked = await gather_only(fleet, running, "replication")

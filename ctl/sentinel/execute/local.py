@@ -20,9 +20,10 @@ from ctl.execute.local.node_conf import Directive, MonitorConfig, render_sentine
 from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import record_versions
+from ctl.execute.missed_rotation import require_rotated
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
-from ctl.sentinel.execute.gather import MonitoredPrimary
+from ctl.sentinel.execute.gather import PROGRAM, MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
@@ -146,6 +147,7 @@ async def start_watched(
             "the servers are running, but no sentinel watches them",
             "`ctl sentinel start` starts all that are down.",
         )
+    await require_rotated(cluster, PROGRAM)
     began_s = trio.current_time()
     on_event(StageStarted("agree"))
     async with watch_of(cluster).party() as party:

@@ -17,6 +17,7 @@ from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.prefork import OWN_SERVER
 from ctl.execute.local.start import start_nodes
+from ctl.execute.missed_rotation import require_rotated
 from ctl.plan.proxy import proxy_directives
 from waiting import TIMEOUT_S
 
@@ -40,7 +41,14 @@ def create(ctl: Any, port: int | None, proxy_port: int = 0) -> Verb:
 
 
 def start(ctl: Any) -> Verb:
-    return partial(start_nodes, ctl.cluster, ctl.cluster.nodes, lambda _: None, timeout_s=TIMEOUT_S)
+    return partial(
+        start_nodes,
+        ctl.cluster,
+        ctl.cluster.nodes,
+        lambda _: None,
+        timeout_s=TIMEOUT_S,
+        check=require_rotated,
+    )
 
 
 def errors_of(*verbs: Verb) -> list[str]:

@@ -246,3 +246,22 @@ def test_usage_errors_are_immediate_and_print_no_password(
     assert "changes it without disrupting clients" in ctl("set-config", "requirepass", "x", "--dry-run")
     assert all(takes(port, OLD) for port in ports)
     assert "nothing is unfinished" in ctl("resume")
+
+
+@pytest.mark.parametrize("has_sentinels", [False, True])
+def test_start_names_the_rotation_that_a_node_has_missed(
+    ctl: Any, watched: Any, free_run: Callable[[int], int], has_sentinels: bool
+) -> None:
+    port, verb = free_run(3), watched if has_sentinels else ctl
+    shape = ("--sentinels=1", f"--sentinel-port={port + 2}") if has_sentinels else ("--nodes=2",)
+    secret = (f"--node-option={name}=old" for name in ("requirepass", "masterauth"))
+    verb("create", f"--base-port={port}", "--replicas=1", *shape, *secret)
+    verb("stop", str(port + 1))
+    with begun(verb) as changing:
+        read_until(changing, f"waiting: 127.0.0.1:{port + 1} does not answer")
+        changing.send_signal(signal.SIGINT)
+        changing.communicate(timeout=DEADLINE_S)
+    assert "has missed an unfinished password rotation" in verb("start", status=1)
+    verb("resume")
+    verb("start")
+    assert takes(port + 1, NEW)
