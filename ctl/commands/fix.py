@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
@@ -15,6 +16,7 @@ from ctl.commands.common import (
     Verb,
     confirm,
     json_option,
+    maxmemory_option,
     run,
     target,
     target_options,
@@ -68,6 +70,7 @@ from ctl.render.progress import progress
 @click.option(
     "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds for each step."
 )
+@maxmemory_option
 @target_options
 @yes_option
 @json_option
@@ -81,6 +84,7 @@ def command(
     out: Path | None,
     patience: float,
     timeout: float,
+    ignore_maxmemory: bool,
     addr: Addresses | None,
     directory: Path,
     user: str | None,
@@ -96,7 +100,7 @@ def command(
     nodes to forget (--forget). The plan is shown first.
     """
     where = target(addr, directory, user, password)
-    wishes = FixOptions(cover_uncovered, cast(Keep, keep or ""), forget)
+    wishes = FixOptions(cover_uncovered, cast(Keep, keep or ""), forget, ignore_maxmemory=ignore_maxmemory)
     looked, diagnosis = run(lambda: _diagnose(where, wishes, patience))
     if dry_run and diagnosis.change.steps and can_lock(looked.snapshot):
         run(lambda: require_lockable(ChangeTarget(where.seeds, where.credentials, where.local, timeout)))
@@ -142,7 +146,7 @@ async def _repair(
             diagnosis.change, fleet, where.credentials, where.seeds, on_event, timeout_s=timeout_s
         )
         looked = await stable_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
-        wishes = FixOptions(wishes.cover_uncovered, wishes.keep, has_run=True)
+        wishes = replace(wishes, forget=(), has_run=True)
         return looked, await diagnose(fleet, looked, wishes)
 
 

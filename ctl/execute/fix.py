@@ -24,16 +24,20 @@ from ctl.execute.inspection import inspect
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.lock import locked
 from ctl.execute.runner import run
+from ctl.execute.slots.capacity import find_shortages
+from ctl.execute.slots.estimate import costs_of
 from ctl.execute.steps import do
 from ctl.inspection import Inspection
-from ctl.plan.change import Change, Leave, SetVoters, Step, check_current
+from ctl.plan.capacity import limited_nodes, require_no_shortages
+from ctl.plan.change import Change, Leave, Move, SetVoters, Step, check_current
 from ctl.plan.check import check
+from ctl.plan.clocks import require_no_early_expiry
 from ctl.plan.findings.slots import open_anywhere, strays
-from ctl.plan.fix import Diagnosis, FixOptions, dead_member, plan_fix
+from ctl.plan.fix import Diagnosis, FixOptions, UnfixedProblem, dead_member, moves_of, plan_fix
 from ctl.plan.membership import plan_leave
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.step_titles import step_title
-from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
+from ctl.plan.steps import Note, OnEvent, PlanError, StageDone, StageStarted, Waiting
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import key_slot
 from node.resp.client import LinkError, ReplyError
@@ -80,7 +84,36 @@ async def diagnose(fleet: Fleet, looked: Inspection, wishes: FixOptions) -> Diag
         raise UnreachableError(str(error)) from error
     except ReplyError as error:
         raise CtlError(f"cannot list keys: {error.text}") from error
-    return plan_fix(replace(looked, facts=facts), collisions, wishes)
+    found = plan_fix(replace(looked, facts=facts), collisions, wishes)
+    return found.without(await _harmful(fleet, looked, found.change, wishes.ignore_maxmemory))
+
+
+async def _harmful(
+    fleet: Fleet, looked: Inspection, change: Change, ignore_maxmemory: bool
+) -> dict[Step, UnfixedProblem]:
+    """The repairs that would give keys to a node that has no room, or whose clock is ahead."""
+    snapshot, accepted, found = looked.snapshot, list[Move](), dict[Step, UnfixedProblem]()
+    for step in (step for step in change.steps if isinstance(step, AssignSlots)):
+        moves = moves_of(looked, step)
+        try:
+            require_no_early_expiry(snapshot, moves)
+            if limited_nodes(snapshot, step.owner) and not ignore_maxmemory:
+                sized = [_with_size(snapshot, m) for m in (await costs_of(fleet, snapshot, moves)).moves]
+                require_no_shortages(await find_shortages(fleet, snapshot, [*accepted, *sized]))
+                accepted += sized
+        except PlanError as error:
+            code = "foreign-keys" if open_anywhere(snapshot).isdisjoint(step.slots) else "open-slots"
+            found[step] = UnfixedProblem(code, error.text, error.hint, step.slots)
+    return found
+
+
+def _with_size(snapshot: ClusterSnapshot, move: Move) -> Move:
+    """A node does not measure keys in other nodes' slots, so they count as its average key."""
+    holder = snapshot.member(move.source)
+    if move.size_bytes is not None or holder is None or holder.view is None:
+        return move
+    mean_bytes = int(holder.view.info.get("used_memory_dataset", 0)) // (holder.view.key_count or 1)
+    return replace(move, size_bytes=mean_bytes * (move.keys or 0))
 
 
 async def carry_out(
@@ -116,6 +149,9 @@ async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) 
     started = trio.current_time()
     check_current(change, await where.look())
     async with Fleet(where.credentials) as fleet:
+        looked = await inspect(fleet, where.seeds)
+        for problem in (await _harmful(fleet, looked, change, where.ignore_maxmemory)).values():
+            raise PlanError(problem.text, problem.action)
         await carry_out(change, fleet, where.credentials, where.seeds, on_event, timeout_s=where.timeout_s)
         looked = await stable_inspection(fleet, where.seeds, patience_s=AFTERWARDS_S)
         after = await diagnose(fleet, looked, FixOptions(has_run=True))

@@ -23,11 +23,11 @@ Everything else that `check` finds (drift, lag, placement) has no single right a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from ctl.inspection import Inspection
-from ctl.plan.change import Change, Leave, Roster, Step
+from ctl.plan.change import Change, Leave, Move, Roster, Step
 from ctl.plan.failover import best_replica, find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.imports import import_mode
@@ -65,6 +65,7 @@ class FixOptions:
     keep: Keep = ""
     forget: tuple[str, ...] = ()
     has_run: bool = False
+    ignore_maxmemory: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +128,11 @@ class Diagnosis:
     left: tuple[UnfixedProblem, ...]
     collisions: tuple[DuplicateKey, ...]
 
+    def without(self, refused: Mapping[Step, UnfixedProblem]) -> Diagnosis:
+        steps = tuple(step for step in self.change.steps if step not in refused)
+        change = replace(self.change, title=_title(steps), steps=steps)
+        return replace(self, change=change, left=(*self.left, *refused.values()))
+
 
 @dataclass(frozen=True, slots=True)
 class _Verdict:
@@ -139,6 +145,13 @@ class _Verdict:
 def plan_fix(inspection: Inspection, collisions: Sequence[DuplicateKey], wishes: FixOptions) -> Diagnosis:
     """The repairs for an inspected cluster. Raises PlanError if --forget names a node that must stay."""
     return _Planner(inspection, collisions, wishes).plan()
+
+
+def moves_of(inspection: Inspection, step: AssignSlots) -> list[Move]:
+    """The slots whose keys the step moves, by the node that holds them."""
+    others = (m for m in inspection.snapshot.primaries if m.reachable and m.node_id != step.owner)
+    held = {m.node_id: SlotSet(filter(inspection.facts_of(m).keys_of, step.slots)) for m in others}
+    return [Move(holder, step.owner, slots) for holder, slots in held.items() if slots]
 
 
 def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from preloaded import SHIFTED_CLOCK, preloaded
-from small_clusters import Create, send
+from small_clusters import Create, half_move, send
 
 pytestmark = pytest.mark.extended
 
@@ -108,3 +108,14 @@ def test_a_backup_names_a_wrong_clock_and_tests_only_unexpired_keys(
     taken = ctl.json("backup", str(tmp_path / "backup"), "--test-restore")
     assert "min behind ctl's" in " ".join(taken["notes"])
     assert taken["tested_keys"] == 1
+
+
+def test_a_repair_moves_no_keys_to_a_primary_that_is_ahead(ctl: Any, create: Create, clocks: Clocks) -> None:
+    ahead = create(2, 0, clocks.option)
+    send(ahead + 1, "HSETEX {a}hash EX 1800 FIELDS 1 field kept")
+    half_move(ahead + 1, ahead)
+    clocks.set(ahead, HOUR_S)
+    assert AHEAD in ctl("fix", "--yes", status=1)
+    clocks.set(ahead, 0)
+    ctl("fix", "--yes")
+    assert send(ahead, "HGET {a}hash field") == "kept"
