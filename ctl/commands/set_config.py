@@ -16,7 +16,7 @@ from ctl.execute.settings import current_settings, require_accepted
 from ctl.plan.change import Change, Step
 from ctl.plan.durable import CONFIRMED, POLICY, setting_risks
 from ctl.plan.records import after_setting
-from ctl.plan.set_config import pairs_of, plan_set_config, risks_of, with_masterauth
+from ctl.plan.set_config import memory_risks, pairs_of, plan_set_config, risks_of, with_masterauth
 from ctl.plan.step_titles import shown_value
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
@@ -49,7 +49,7 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         )
         if steps:
             await require_accepted(fleet, snapshot, values)
-        risks = risks_of(replaced, values.get("requirepass", ""))
+        risks = risks_of(replaced, values.get("requirepass", "")) + memory_risks(snapshot, values)
         if values.keys() & {CONFIRMED, POLICY}:
             before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
             naming = after_setting(snapshot, before | values)

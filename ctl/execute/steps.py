@@ -11,7 +11,7 @@ from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.default_user import set_password
 from ctl.execute.durable import directives_for, write_alone
-from ctl.execute.gather import gather_only, refused, view_of
+from ctl.execute.gather import gather_only, pause_after, refused, view_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
@@ -22,13 +22,14 @@ from ctl.execute.passwords import PasswordRotator
 from ctl.execute.repairs import run_repair
 from ctl.execute.rolling import promote
 from ctl.execute.runner import run
+from ctl.execute.settings import readable_settings
 from ctl.execute.upgrade import restart
 from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, rewrite_config, save, shared_users, take_users
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
-from ctl.plan.certificates import AUTHORITY
+from ctl.plan.certificates import AUTHORITY, is_for_servers_only, verifies_peers
 from ctl.plan.change import (
     Attach,
     Configure,
@@ -385,6 +386,16 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
     if silent := [member.name for member in nodes if not member.reachable]:
         raise UnreachableError(f"{listed(silent, 'does')} not answer")
     await (_set_back if backward else _set_all)(context, step, nodes)
+    try:
+        for member in nodes:
+            former = step.values if backward else step.before[member.node_id]
+            if _has_aof(wanted[member.node_id]) and not _has_aof(former):
+                await _await_aof(context, member)
+    except RevertedError as error:
+        if backward:
+            raise CtlError(error.text, "Its log says why.") from error
+        await _set_back(context, step, nodes)
+        raise
     if "requirepass" in step.values:
         with trio.CancelScope(shield=True):  # or no password would work on all nodes
             await _set_passwords(context, step, nodes, backward=backward)
@@ -399,6 +410,29 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
             former = step.values if backward else step.before[node]
             renamed |= {(name, former[name]): value for name, value in values.items()}
         context.local = local_growth.with_files(context.local, renamed)
+
+
+def _has_aof(values: Mapping[str, str]) -> bool:
+    return values.get("appendonly", "").lower() == "yes"
+
+
+async def _await_aof(context: ChangeContext, member: Member) -> None:
+    """Until its first rewrite ends, a node has no AOF or an outdated one, and its configuration file must not
+    make it start from that. Raises RevertedError if the rewrite fails; the caller reverts.
+    """
+    while True:
+        view = await view_of(context.fleet, _address_of(member))
+        busy = {name for name, value in view.info.items() if value == "1"}
+        is_scheduled = "aof_rewrite_scheduled" in busy
+        if not ("aof_rewrite_in_progress" in busy or (is_scheduled and "rdb_bgsave_in_progress" in busy)):
+            if view.info.get("aof_last_bgrewrite_status") == "err":
+                raise RevertedError(
+                    f"{member.name} cannot write its AOF", "Nothing was changed. Its log says why."
+                )
+            if not is_scheduled:
+                return
+        context.say(f"{member.name} is writing its AOF")
+        await pause_after([view])
 
 
 def _record_password(context: ChangeContext, password: str, restored: str) -> None:
@@ -428,6 +462,7 @@ async def _try_certificate(context: ChangeContext, step: Configure, changed: lis
     try:
         async with await context.deployment.fleet_of(address).connect(address) as client:
             await client.pipeline([("PING",)])  # TLS 1.3 refuses a client only after the handshake
+            certificate = client.stream.peer_certificate
     except (TlsFailed, ConnectionLost) as error:
         await _set_back(context, step, changed)
         if AUTHORITY in step.values:
@@ -439,6 +474,14 @@ async def _try_certificate(context: ChangeContext, step: Configure, changed: lis
             f"ctl cannot connect with the new certificate: {error}",
             "The former paths are set again. For another CA, give --new-cacert, and both CAs as --cacert.",
         ) from error
+    if AUTHORITY not in step.values and len(context.roster.seats) > 1 and is_for_servers_only(certificate):
+        settings = await readable_settings(context.deployment.fleet_of(address), address, "tls-*")
+        if verifies_peers(settings):
+            await _set_back(context, step, changed)
+            raise RevertedError(
+                "the new certificate is not valid for clients, so the nodes would refuse each other",
+                "The former paths are set again. Its extended key usage must include clientAuth.",
+            )
 
 
 async def _set_back(context: ChangeContext, step: Configure, nodes: list[Member]) -> None:

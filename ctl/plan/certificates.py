@@ -25,6 +25,8 @@ AUTHORITY = "tls-ca-cert-file"
 PAIR = ("tls-cert-file", "tls-key-file")
 OWN_PAIR = ("tls-client-cert-file", "tls-client-key-file")
 DIRECTIVES = (AUTHORITY, "tls-ca-cert-dir", *PAIR, *OWN_PAIR, "tls-auth-clients")
+_SERVER_AUTH, _CLIENT_AUTH = (bytes.fromhex(f"06082b0601050507030{last}") for last in "12")
+"""The key purposes 1.3.6.1.5.5.7.3.1 and .2 in DER."""
 
 Settings = Mapping[str, Mapping[str, str]]
 """Directives and their values, by node id."""
@@ -73,6 +75,17 @@ def plan_certificates(
         *((last,) if shown else ()),
         *_configure(snapshot, between, {AUTHORITY: authority}),
     )
+
+
+def is_for_servers_only(certificate: bytes) -> bool:
+    """Searches the DER form, since Python does not decode the extended key usage."""
+    return _SERVER_AUTH in certificate and _CLIENT_AUTH not in certificate
+
+
+def verifies_peers(settings: Mapping[str, str]) -> bool:
+    """Whether a node checks the certificates of other nodes that connect to it. The bus always does."""
+    of_replicas = settings.get("tls-replication") == "yes" and settings.get("tls-auth-clients") != "no"
+    return of_replicas or settings.get("tls-cluster") == "yes"
 
 
 def _require_reconfigurable(snapshot: ClusterSnapshot, current: Settings) -> None:

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 
+from ctl.plan.capacity import Capacity
 from ctl.plan.change import Configure
 from ctl.plan.passwords import hash_of
+from ctl.plan.sizes import parse_size, size
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import listed
@@ -61,6 +64,22 @@ def risks_of(replaced: Collection[str], password: str) -> tuple[str, ...]:
     return (
         "Clients that connect with the old password are refused from then on. `ctl cluster rotate-password` "
         "changes it without disrupting clients.",
+    )
+
+
+def memory_risks(snapshot: ClusterSnapshot, values: Mapping[str, str]) -> tuple[str, ...]:
+    """A sentence about the fullest node that new values would leave above its maxmemory."""
+    over = []
+    for view in snapshot.views:
+        old = Capacity.of(view.address, view.info)
+        limit_bytes = parse_size(values.get("maxmemory", str(old.limit_bytes))) or 0
+        new = replace(old, limit_bytes=limit_bytes, policy=values.get("maxmemory-policy", old.policy).lower())
+        if 0 < limit_bytes < new.used_bytes and (limit_bytes, new.evicts) != (old.limit_bytes, old.evicts):
+            over.append(new)
+    return tuple(
+        f"{node.address} uses {size(node.used_bytes)}, so with maxmemory {size(node.limit_bytes)} it will "
+        + ("evict keys at once. That cannot be undone." if node.evicts else "refuse writes.")
+        for node in sorted(over, key=lambda each: (each.evicts, each.used_bytes))[-1:]
     )
 
 

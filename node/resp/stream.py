@@ -136,6 +136,12 @@ class BufferedStream:
         return bool(poll.poll(0))
 
     @property
+    def peer_certificate(self) -> bytes:
+        """In DER form; empty without TLS."""
+        stream = self._stream
+        return (stream.getpeercert(binary_form=True) or b"") if isinstance(stream, trio.SSLStream) else b""
+
+    @property
     def _transport(self) -> trio.abc.Stream:
         return self._stream.transport_stream if isinstance(self._stream, trio.SSLStream) else self._stream
 

@@ -18,6 +18,7 @@ from ctl.errors import UsageError
 from ctl.execute.fleet import Credentials
 from ctl.execute.tls import TlsOptions
 from ctl.plan import proxy
+from ctl.plan.sizes import parse_size
 from ctl.snapshot import Address
 from node.base.tokens import split_args
 
@@ -49,8 +50,6 @@ _IMPLIED_RULES = {"sanitize-payload", "alldbs"}
 _PORTS = ("metrics-port", "cluster-announce-port", "cluster-announce-tls-port", "cluster-announce-bus-port")
 _ROLE = ("replicaof", "slaveof")
 _QUOTED = r'"([^"\\]|\\.)*"'
-_SIZE = re.compile(r"(\d+)(kb?|mb?|gb?|b)")
-_UNITS = {"b": 1, "k": 10**3, "kb": 2**10, "m": 10**6, "mb": 2**20, "g": 10**9, "gb": 2**30}
 
 Directive = tuple[str, str]
 EMPTY = '""'
@@ -356,5 +355,4 @@ def _values(lines: Sequence[str]) -> list[str]:
 
 
 def _size(arg: str) -> str:
-    found = _SIZE.fullmatch(arg)
-    return str(int(found[1]) * _UNITS[found[2]]) if found else arg
+    return arg if arg.isdecimal() or (size_bytes := parse_size(arg)) is None else str(size_bytes)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import resource
+import secrets
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -27,7 +29,7 @@ from ctl.execute.journal import Journal, journals_of
 from ctl.execute.local import cluster as local
 from ctl.snapshot import Address, ClusterSnapshot
 from programs import program
-from small_clusters import Create, half_move, send
+from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
 from waiting import wait_until
 
@@ -435,3 +437,49 @@ def test_a_script_stops_after_a_transaction_whose_select_has_failed(ctl: Any, cr
     )
     assert send(port, "GET a") == "kept"
     assert "SELECT failed" in result.output
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_a_repair_evicts_no_keys(ctl: Any, create: Create, tmp_path: Path, is_open: bool) -> None:
+    port, plan = create(2, 0, "--node-option=maxmemory-policy=allkeys-lru"), str(tmp_path / "plan")
+    half_move(port + 1, port)
+    holder, owner = (port + 1, port) if is_open else (port, port + 1)
+    send(port + 1, f"{SETSLOT} STABLE")
+    for number in range(30):
+        send(holder, "ASKING", f"SETRANGE {{a}}{number} 100000 x")
+    if not is_open:
+        send(port, f"{SETSLOT} STABLE")
+    ctl("fix", "--out", plan)
+    send(owner, "CONFIG SET maxmemory 2mb")
+    for verb in (("fix", "--yes"), ("fix", "--dry-run"), ("apply", plan, "--yes")):
+        assert "has no room" in ctl(*verb, status=1)
+    assert send(owner, "INFO")["evicted_keys"] == 0
+    ctl("fix", "--ignore-maxmemory", "--yes")
+    assert send(owner, "INFO")["evicted_keys"]
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_the_aof_is_on_only_once_it_is_written(ctl: Any, create: Create, server: str) -> None:
+    port = create(1, 0, "--server", server if server == "shoal" else program(server))
+    send(port, f"SET large {secrets.token_hex(500_000)}")
+    [node] = ctl.cluster.nodes
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.prlimit(node.process.pid, resource.RLIMIT_CORE, (0, 0))
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (200_000, limits[1]))
+    assert "cannot write its AOF" in ctl("set-config", "appendonly", "yes", "--yes", status=1)
+    assert not send(port, "INFO")["aof_enabled"]
+    assert "appendonly yes" not in ctl.cluster.conf_path(node).read_text()
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, limits)
+    send(port, "CONFIG SET rdb-key-save-delay 200000")
+    ctl("set-config", "appendonly", "yes", "--yes")
+    assert send(port, "INFO")["aof_base_size"] > 200_000
+
+
+def test_a_plan_warns_of_a_limit_below_the_data(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    send(port, "SETRANGE large 3000000 x")
+    assert "refuse writes" in ctl("set-config", "maxmemory", "2", "--dry-run")
+    assert "!" not in ctl("set-config", "maxmemory-policy", "allkeys-lru", "--yes")
+    assert "evict keys" in ctl("set-config", "maxmemory", "2MB", "--dry-run")
+    for limit in ("2gb", "0"):
+        assert "!" not in ctl("set-config", "maxmemory", limit, "--dry-run")

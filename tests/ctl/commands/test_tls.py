@@ -192,3 +192,38 @@ def test_remote_nodes_keep_no_authority_that_locks_clients_out(
     both = f"--both={certificates}/foreign.crt"
     assert "cannot connect" in ctl(*rotate, f"--new-cacert={certificates}/ca.crt", both, status=1)
     ctl("call", "PING")
+
+
+def _write_server_only(authority: Any, path: Path) -> None:
+    """Writes a key, and a certificate that is not valid for clients."""
+    from cryptography import x509  # slow to import
+    from cryptography.hazmat.primitives import hashes, serialization
+
+    leaf = authority.issue_cert("127.0.0.1")
+    usual = x509.load_pem_x509_certificate(leaf.cert_chain_pems[0].bytes())
+    kept = [each for each in usual.extensions if not isinstance(each.value, x509.ExtendedKeyUsage)]
+    times = usual.not_valid_before_utc, usual.not_valid_after_utc
+    builder = x509.CertificateBuilder(usual.issuer, usual.subject, usual.public_key(), 1, *times, kept)
+    builder = builder.add_extension(x509.ExtendedKeyUsage([x509.OID_SERVER_AUTH]), critical=False)
+    key: Any = serialization.load_pem_private_key(authority.private_key_pem.bytes(), None)
+    signed = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    path.write_bytes(leaf.private_key_pem.bytes() + signed)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("nodes", "status"), [(1, 0), (2, 1)])
+def test_remote_nodes_keep_no_certificate_that_their_peers_would_refuse(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, nodes: int, status: int
+) -> None:
+    import trustme  # slow to import
+
+    port, authority = free_run(nodes), trustme.CA()
+    ca, old, new = (tmp_path / f"{name}.pem" for name in ("ca", "old", "new"))
+    authority.cert_pem.write_to_path(ca)
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(old)
+    _write_server_only(authority, new)
+    tls = ("--tls", f"--cacert={ca}", f"--cert={old}", f"--key={old}")
+    ctl("create", f"--nodes={nodes}", "--replicas=0", f"--base-port={port}", *tls)
+    pair = f"--new-cert={new}", f"--new-key={new}"
+    ctl("rotate-certificates", f"--addr={port}", *tls, *pair, "--yes", status=status)
+    assert (new if status else old).name not in ctl("call", "CONFIG", "GET", "tls-cert-file")
