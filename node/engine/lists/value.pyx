@@ -9,7 +9,8 @@ A small list is stored in its record, as a run (runs.pyx):
     count       2 bytes, with HAS_SPARE
 
 A big list has chunks of such runs (chunks.pyx). It becomes small again at half the size that a record holds.
-As in Redis, it keeps the list-compress-depth with which it was built.
+As in Redis, it keeps the list-compress-depth with which it was built. A compressed list that a record would hold
+stays big until it is added to.
 
 OBJECT ENCODING is independent of this. It reports listpack, or quicklist beyond the limits of
 list-max-listpack-size, which apply to the size the list would have as a Redis listpack. A small list is
@@ -35,8 +36,8 @@ from node.engine.core.table cimport record_at, replace
 from node.engine.core.values cimport Value, register_type, release
 from node.engine.files.listpacks cimport entry_bytes
 from node.engine.lists.chunks cimport (
-    Chunk, Position, chunks_bytes, close_chunks, compress_ends, copy_chunks, drop_items, locate, push_item, put_item, remove_equal,
-    span_bytes,
+    COMPRESSED, Chunk, Position, chunks_bytes, close_chunks, compress_ends, copy_chunks, drop_items, locate, push_item, put_item,
+    remove_equal, span_bytes,
 )
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, find_equal, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
@@ -109,6 +110,8 @@ cdef void _expect(Key* key, const Limits* limits, size_t count, size_t added, si
     """Converts the list as needed to add `count` strings of `added` bytes (`more` bytes in a small list)."""
     cdef BigList* big
     cdef bint is_short = list_length(key.record) + <int64_t> count <= limits.list_entries
+    if is_big(key.record) and _is_big_for_compression(big_list(key.record)):
+        _make_small(key)
     if not is_big(key.record):
         if is_short and value_bytes(key.record) + more <= SMALL_BYTES_MAX and (
             2 * value_bytes(key.record) + LISTPACK_BYTES + added <= <size_t> limits.list_bytes  # upper bound
@@ -153,23 +156,35 @@ cdef void convert_if_small(BigList* big, const Limits* limits) noexcept nogil:
 cdef void shrink(Key* key, const Limits* limits) noexcept nogil:
     """After a removal: updates a big list's encoding, and makes it small if it fits."""
     cdef BigList* big
-    cdef char* record
     if not is_big(key.record):
         return
     big = big_list(key.record)
     convert_if_small(big, limits)
     if fits_record(big, SMALL_BYTES_MAX // 2):
-        record = changed_record(key.record, SMALL_LIST, NULL, small_bytes(big))
-        write_small(value_of(record), big)
-        replace(key.entry, record)
-        key.record = record
+        _make_small(key)
+
+
+cdef void _make_small(Key* key) noexcept nogil:
+    cdef BigList* big = big_list(key.record)
+    cdef char* record = changed_record(key.record, SMALL_LIST, NULL, small_bytes(big))
+    write_small(value_of(record), big)
+    replace(key.entry, record)
+    key.record = record
+
+
+cdef inline bint _can_be_small(const BigList* big, size_t bytes_max) noexcept nogil:
+    return not big.is_quick and big.count < <Py_ssize_t> bytes_max and big.size <= FEW_CHUNKS and small_bytes(big) <= bytes_max
+
+
+cdef inline bint _is_big_for_compression(const BigList* big) noexcept nogil:
+    if not big.depth or not big.size or not _can_be_small(big, SMALL_BYTES_MAX):
+        return False
+    return chunks_of(big)[0].state == COMPRESSED or chunks_of(big)[big.size - 1].state == COMPRESSED
 
 
 cdef bint fits_record(const BigList* big, size_t bytes_max) noexcept nogil:
     """Whether the list can be small, in at most `bytes_max` bytes, and would not grow by that."""
-    if big.is_quick or big.count >= <Py_ssize_t> bytes_max or big.size > FEW_CHUNKS:
-        return False
-    return small_bytes(big) <= min(bytes_max, _bytes(&big.head, 0))
+    return _can_be_small(big, bytes_max) and small_bytes(big) <= _bytes(&big.head, 0)
 
 
 cdef size_t small_bytes(const BigList* big) noexcept nogil:

@@ -108,6 +108,7 @@ class Deployment:
             config["requirepass"] = self.passwords["default"]
         if setup.compression:
             config["string-compression"] = "yes"
+            config["list-compress-depth"] = 1
         if setup.limits:
             config["maxmemory-protected-databases"] = 1
         if setup.slow_snapshots:

@@ -17,6 +17,7 @@ JOBS = [
 ]
 JOBS_BYTES = sum(map(len, JOBS))
 COMPRESSED_BYTES_MAX = JOBS_BYTES // 5
+ROUNDING_BYTES = 48  # of the allocator
 
 
 @pytest.fixture(autouse=True)
@@ -117,7 +118,7 @@ def test_neither_a_removal_nor_a_copy_after_it_takes_more_memory(
         assert client.call(command, "list", *arguments) == client.call(command, "plain", *arguments)
         if not (left := client.call("LRANGE", "plain", 0, -1)):
             break
-        assert usage(client, "list") <= before + 16
+        assert usage(client, "list") <= before + ROUNDING_BYTES
         client.call("RESTORE", "copy", 0, client.call("DUMP", "list"), "REPLACE")
         assert usage(client, "copy") <= usage(client, "list") + 100
         client.call("COPY", "list", "twin", "REPLACE")
@@ -125,6 +126,17 @@ def test_neither_a_removal_nor_a_copy_after_it_takes_more_memory(
             client.call("RPUSH", name, "last")
             assert client.call("LRANGE", name, 0, -1) == [*left, b"last"]
     node.databases[0].check()
+
+
+@pytest.mark.parametrize("count", [1, 3, 12])
+@pytest.mark.parametrize("change", [("RPUSH",), ("LPUSH",), ("LSET", 0), ("LINSERT", "AFTER", JOBS[0])])
+def test_a_short_copy_stays_as_small_as_its_original(client: Any, count: int, change: tuple) -> None:
+    client.call("RPUSH", "list", *JOBS[:count])
+    client.call("RESTORE", "copy", 0, client.call("DUMP", "list"))
+    for name in ("list", "copy"):
+        client.call(change[0], name, *change[1:], JOBS[9])
+    assert client.call("LRANGE", "copy", 0, -1) == client.call("LRANGE", "list", 0, -1)
+    assert usage(client, "copy") <= usage(client, "list") + ROUNDING_BYTES
 
 
 def test_many_lists_are_drained_in_turn(client: Any) -> None:
