@@ -41,7 +41,7 @@ for every write: dead entries do not count up to `DEAD_SHARE` of the limit. A fu
 it evicts, refuses writes or fails an import. Writers run its steps, and so cannot outrun it. The room that
 dead documents leave in arrays is only reused, and does not count up to `VACANT_SHARE`. A dropped index is
 freed before any key. Dead entries are only estimated, so the index of a copy may count up to `DEAD_SHARE`
-more; that excess is deferred (see below).
+more; that excess counts gradually, as writes evict.
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction.
 
@@ -187,6 +187,7 @@ class Eviction:
         self._indexes = indexes
         self._is_purging = False
         self._is_new_index = False  # a copy is indexing its keys
+        self._index_excess_bytes = 0
         self._timers = context.timers
         self._propagation = propagation
         self._snapshots = snapshots
@@ -223,6 +224,7 @@ class Eviction:
 
     def _set_limit(self, limit_bytes: int) -> None:
         self._deferred.count_all()
+        self._index_excess_bytes = 0
         self._limit_bytes = min(limit_bytes, _LIMIT_BYTES_MAX)
         self._margin_bytes = min(limit_bytes >> 8, _MARGIN_BYTES_MAX)
         self._server_state.set(StateFlag.MAXMEMORY, limit_bytes > 0)
@@ -285,6 +287,7 @@ class Eviction:
         backlog_bytes = self._replication.backlog_reserve.not_counted_bytes()
         index_bytes = min(self._indexes.dead_bytes(), int(DEAD_SHARE * self._limit_bytes))
         index_bytes += min(self._indexes.vacant_bytes(), int(VACANT_SHARE * self._limit_bytes))
+        index_bytes += self._index_excess_bytes
         return self._queries.charged_bytes + self._deferred.size_bytes() + backlog_bytes + index_bytes
 
     def _counted_dead_bytes(self) -> int:
@@ -300,12 +303,19 @@ class Eviction:
             self.exceeded_s += self._exceeding_s()
             self._exceeded_since_s = None
 
-    def is_over_limit(self, reserved_bytes: int = 0) -> bool:
-        """Measures now, and returns whether memory use and `reserved_bytes` exceed the limit."""
+    def _reserved_bytes(self) -> int:
+        """What the index entries of slot imports will add. They reuse vacant room that counts already."""
+        if self._migrations is None or not (size_bytes := self._migrations.target.reserved_bytes()):
+            return 0
+        reused_bytes = max(self._indexes.vacant_bytes() - int(VACANT_SHARE * self._limit_bytes), 0)
+        return max(size_bytes - reused_bytes, 0)
+
+    def is_over_limit(self) -> bool:
+        """Measures now whether memory use is above the limit, or slot imports will take it there."""
         if not self._limit_bytes:
             return False
         self._watch.measure()
-        over_bytes = self._over_bytes(self.not_counted_bytes()) + reserved_bytes
+        over_bytes = self._over_bytes(self.not_counted_bytes()) + self._reserved_bytes()
         self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
         self._purge_for(over_bytes)
         if over_bytes > 0 and not self.is_making_room():  # the import that asks now fails
@@ -356,7 +366,7 @@ class Eviction:
                 self._compaction = None
         not_counted_bytes = self.not_counted_bytes() - incoming_bytes
         over_bytes, is_full, self._is_purging = self._over_bytes(not_counted_bytes), False, False
-        self._compression.follow_memory(over_bytes, may_evict=self._is_own_data())
+        self._compression.follow_memory(over_bytes + self._reserved_bytes(), may_evict=self._is_own_data())
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
             is_full = not self._free(not_counted_bytes)
@@ -390,13 +400,13 @@ class Eviction:
         self._is_new_index = self._indexes.is_indexing() or self._indexes.live_bytes() > 0
 
     def _settle_indexes(self) -> None:
-        """Gives a copy the allowance that its original may have used, if it does not fit otherwise."""
+        """Leaves out a copy's excess, as far as its original may have taken it for dead entries."""
         self._is_new_index = self._indexes.is_indexing()
         if not self._is_new_index:
             self._watch.measure()
-        if self._over_bytes(self.not_counted_bytes()) > -self._margin_bytes:
-            allowance_bytes = min(int(DEAD_SHARE * self._limit_bytes), self._indexes.live_bytes())
-            self._deferred.add(max(allowance_bytes - self._deferred.size_bytes(), 0))
+        if (over_bytes := self._over_bytes(self.not_counted_bytes()) + _MARGIN_BYTES_MAX) > 0:
+            allowance_bytes = min(int(DEAD_SHARE * self._limit_bytes), max(self._indexes.live_bytes(), 0))
+            self._index_excess_bytes = min(self._index_excess_bytes + over_bytes, allowance_bytes)
 
     def worker_quota(self) -> tuple[int, int, int] | None:
         """Decides how a worker evicts; None if the main thread must call `relieve` instead.
@@ -408,7 +418,7 @@ class Eviction:
             return None
         if self._is_new_copy or self._compaction is not None or self._counted_dead_bytes():
             return None
-        if self._is_new_index or self._indexes.dropped_bytes():
+        if self._is_new_index or self._index_excess_bytes or self._indexes.dropped_bytes():
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
@@ -543,6 +553,7 @@ class Eviction:
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
+        self._index_excess_bytes -= min(max(freed_bytes, 0) // 2, self._index_excess_bytes)
         if freed_bytes >= over_bytes:  # no sooner, or each rescue would add to the excess of the last
             self._compression.relax()
         has_more = count + self.evictor.spared > 0

@@ -45,7 +45,7 @@ FINISH_AT_ONCE_KEYS = 20_000
 class MemoryLimit(Protocol):
     """See `node.memory.eviction`."""
 
-    def is_over_limit(self, reserved_bytes: int) -> bool: ...
+    def is_over_limit(self) -> bool: ...
     def is_making_room(self) -> bool: ...
     def postpone(self, client: Client, argv: list[bytes]) -> Block: ...
 
@@ -373,8 +373,13 @@ class MigrationTarget:
         command.run(client, argv)
 
     def out_of_memory(self) -> bool:
-        announced_bytes = sum(each.staging.index_bytes for each in self._running())
-        return self.memory.is_over_limit(announced_bytes + self._index_room.reserved_bytes())
+        return self.memory.is_over_limit()
+
+    def reserved_bytes(self) -> int:
+        """What running imports must leave to search indexes."""
+        if not self._imports:
+            return 0
+        return sum(each.staging.index_bytes for each in self._running()) + self._index_room.reserved_bytes()
 
     def is_making_room(self) -> bool:
         return self.memory.is_making_room()

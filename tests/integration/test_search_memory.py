@@ -171,3 +171,10 @@ def test_a_restart_evicts_nothing_for_terms_that_were_taken_for_dead(rare_words:
     assert rare_words.call(*COUNT_ALL) == [COUNT]
     rare_words.call("SET", "new", 1)
     assert rare_words.call("DBSIZE") == COUNT + 1
+
+    client = raw_client(rare_words)
+    client.call("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+    client.call("FT.DROPINDEX", "i")
+    for number in range(1500):
+        client.call("SET", f"cached:{number}", bytes(10_000), "EX", 1000)
+    wait_until(lambda: figure(client, "mem_not_counted_for_evict") < 100_000, "the excess counts")

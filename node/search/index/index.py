@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from time import monotonic_ns
 from typing import IO
@@ -41,6 +41,7 @@ from node.search.index.windows import count_in_scope, windows
 ALL_FIELDS, STEMMED_FIELDS, PHONETIC_FIELDS = range(3)
 """Kinds of TEXT fields."""
 
+_STEM_BYTES, _SOUND_BYTES = 190, 350  # Python's objects for one with a single word
 _STEP_KEYS = 2048
 _WEIGHTS_MAX = 256
 _PURGE_DELAY_MS = 1000
@@ -211,26 +212,28 @@ class Index:
         }
 
     def memory_bytes(self) -> int:
-        return sum(size for name, size in self.statistics().items() if name.endswith("_bytes"))
+        sizes = (size for name, size in self.statistics().items() if name.endswith("_bytes"))
+        return sum(sizes) + self._forms_bytes()
+
+    def _forms_bytes(self) -> int:
+        return len(self.stems.forms) * _STEM_BYTES + len(self.sounds.words) * _SOUND_BYTES
 
     def bytes_in(self, slots: SlotSet) -> Steps[int]:
-        """Estimates the entries of these slots' keys, by their share of the documents."""
-        if self.is_dropped or not self.documents.count:
-            return 0
-        mean_bytes, count = max(self.memory_bytes() - self.indexer.dead_bytes, 0) / self.documents.count, 0
-        for keys in self._keys_in(_marks_of(slots)):
-            count += len(keys)
+        """Estimates what these slots' keys take: entries by their values' size, the rest by their number."""
+        while self.lacks_keys and not self.is_dropped:
+            self._scan_some()
             yield
-        return int(mean_bytes * count)
-
-    def _keys_in(self, marks: bytes) -> Iterator[list[bytes]]:
-        """The indexed keys of the marked slots, in batches."""
-        start = 0
-        while (
-            not self.is_dropped and (keys := self.documents.keys_in(marks, start, 8 * _STEP_KEYS)) is not None
-        ):
+        if self.is_dropped:
+            return 0
+        entry_bytes = self.indexer.entry_bytes + self._forms_bytes()
+        other_bytes = max(self.memory_bytes() - entry_bytes - self.indexer.vacant_bytes, 0)
+        marks, start, size_bytes = _marks_of(slots), 0, 0.0
+        while not self.is_dropped and (shares := self.documents.shares_in(marks, start, 8 * _STEP_KEYS)):
+            of_count, of_bulk = shares
             start += 8 * _STEP_KEYS
-            yield keys
+            size_bytes += of_count * other_bytes + of_bulk * entry_bytes
+            yield
+        return int(size_bytes)
 
     def _view(self, scope: KeyScope) -> View:
         now_ms = self._clock.now_ms
@@ -348,8 +351,9 @@ class Index:
     def _scan_all(self) -> Steps[None]:
         while self._unscanned:
             scanning, self._unscanned = self._unscanned, SlotSet()
-            self._slots_left, marks = len(scanning), _marks_of(scanning)
-            for keys in self._keys_in(marks):
+            self._slots_left, marks, start = len(scanning), _marks_of(scanning), 0
+            while (keys := self.documents.keys_in(marks, start, 8 * _STEP_KEYS)) is not None:
+                start += 8 * _STEP_KEYS
                 yield from self._update(keys)
             keys = []
             if self._database.count < len(scanning) // 2:  # most slots are empty

@@ -23,6 +23,7 @@ class Indexer:
     indexing_ns: int
     dead_bytes: int
     entry_bytes: int
+    vacant_bytes: int
     failed_keys: set[bytes] | None
     failures: dict[bytes, tuple[int, bytes, bytes]]
     field_expiries: FieldExpiries

@@ -226,8 +226,8 @@ cdef class Indexer:
     cdef readonly dict failures
     cdef public set failed_keys
     cdef readonly int64_t indexing_ns
-    cdef readonly Py_ssize_t entry_bytes, dead_bytes
-    cdef Py_ssize_t _vacant_bytes, _purged_bytes  # the latter by the running purge
+    cdef readonly Py_ssize_t entry_bytes, dead_bytes, vacant_bytes
+    cdef Py_ssize_t _purged_bytes  # by the running purge
     cdef readonly object field_expiries
     cdef Documents _documents
     cdef Terms _missing
@@ -272,8 +272,8 @@ cdef class Indexer:
     cdef void _report(self, Py_ssize_t dead_bytes, Py_ssize_t vacant_bytes) noexcept:
         global _total_dead_bytes, _total_vacant_bytes
         _total_dead_bytes += dead_bytes - self.dead_bytes
-        _total_vacant_bytes += vacant_bytes - self._vacant_bytes
-        self.dead_bytes, self._vacant_bytes = dead_bytes, vacant_bytes
+        _total_vacant_bytes += vacant_bytes - self.vacant_bytes
+        self.dead_bytes, self.vacant_bytes = dead_bytes, vacant_bytes
 
     def measure(self, bint is_purging):
         """Call after each step of a purge."""
