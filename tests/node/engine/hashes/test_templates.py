@@ -10,7 +10,7 @@ import pytest
 
 from node.engine.core import lazyfree, templates
 from node.engine.core.memory import counted_bytes
-from node.formats.stream_marks import INDEXED, SKIPPED, TEMPLATE, TEMPLATE_LEASE_S
+from node.formats.stream_marks import TEMPLATE, TEMPLATE_LEASE_S
 
 NAMES = [b"shared%d" % number for number in range(10)]
 
@@ -274,7 +274,7 @@ def test_the_timer_frees_unused_templates(client, node, usage):
 def test_hinted_templates_wait_for_their_hashes_until_the_lease_ends(client, node, usage):
     hints = [TEMPLATE + b"\x04%04d" % number for number in range(1100)]
     client.call("PING", hints[0])  # only a primary's counts
-    client.call("_HINT", "unknown", TEMPLATE, INDEXED, SKIPPED + b"\x95\x90\1\1\1\1")
+    client.call("_HINT", "unknown", TEMPLATE, TEMPLATE + b"\x95\x90\1\1\1\1")
     assert usage.count == 0
     client.call("_HINT", *hints)
     for _ in range(TEMPLATE_LEASE_S):
