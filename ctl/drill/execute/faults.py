@@ -16,7 +16,7 @@ from ctl.drill.plan.drill import Drill
 from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.processes import Process, send_signal
+from ctl.execute.local.processes import Process, send_signal, terminate
 from ctl.execute.local.proxy_port import leave_shared_port
 from ctl.execute.restart import local_node, run_command, start_again, variables_of
 from ctl.execute.shell import DeadMansSwitch
@@ -44,6 +44,7 @@ class KillFault:
     def __init__(self, cluster: LocalCluster, member: Member, fleet: Fleet) -> None:
         self._cluster, self._member, self._fleet = cluster, member, fleet
         self._port = 0
+        self._killed: list[Process] = []
 
     async def check(self) -> None:
         self._port = local_node(self._cluster, self._member).port
@@ -52,8 +53,10 @@ class KillFault:
         process = local_node(self._cluster, self._member).process
         assert process is not None, "it runs"
         send_signal(process, signal.SIGKILL)
+        self._killed = [process]
 
     async def heal(self) -> None:
+        await terminate(self._killed, timeout_s=0, kill=True)  # a dying process would count as running
         await start_again(self._cluster, [self._port], self._fleet)
 
 

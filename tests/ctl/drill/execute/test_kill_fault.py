@@ -1,0 +1,36 @@
+"""ctl.drill.execute.faults.KillFault"""
+
+from __future__ import annotations
+
+import signal
+from typing import Any
+
+import pytest
+import trio
+
+from ctl.drill.execute import faults
+from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.gather import gather
+from ctl.execute.local.processes import send_signal
+from small_clusters import Create, send
+
+pytestmark = pytest.mark.extended
+
+
+def test_a_node_that_is_slow_to_die_is_started_again(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def kill_and_heal() -> None:
+        async with Fleet(Credentials()) as fleet:
+            [member] = (await gather(fleet, ctl.cluster.addresses)).members
+            fault = faults.KillFault(ctl.cluster, member, fleet)
+            await fault.check()
+            await fault.inject()
+            await fault.heal()
+
+    port = create(1, 0)
+    before = ctl.cluster.nodes[0].process
+    monkeypatch.setattr(faults, "send_signal", lambda process, _: send_signal(process, signal.SIGSTOP))
+    trio.run(kill_and_heal)
+    assert ctl.cluster.nodes[0].process != before
+    assert send(port, "PING")
