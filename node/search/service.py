@@ -249,12 +249,16 @@ class Search:
     def live_bytes(self) -> int:
         return self._memory_bytes() - self.dead_bytes()
 
-    def bytes_in(self, slots: SlotSet) -> Steps[int]:
-        """Estimates what all indexes hold for the keys of these slots."""
-        size_bytes = 0
+    def vocabulary_bytes(self) -> int:
+        return sum(index.vocabulary_bytes() for index in self.indexes.values())
+
+    def bytes_in(self, slots: SlotSet) -> Steps[tuple[int, int]]:
+        """The sums of `Index.bytes_in`."""
+        size_bytes = vocabulary_bytes = 0
         for index in list(self.indexes.values()):
-            size_bytes += yield from index.bytes_in(slots)
-        return size_bytes
+            more = yield from index.bytes_in(slots)
+            size_bytes, vocabulary_bytes = size_bytes + more[0], vocabulary_bytes + more[1]
+        return size_bytes, vocabulary_bytes
 
     def dead_bytes(self) -> int:
         """Estimates what purges of all indexes would free."""

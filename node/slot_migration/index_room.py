@@ -17,7 +17,8 @@ class IndexSizes(Protocol):
 
     def is_indexing(self) -> bool: ...
     def live_bytes(self) -> int: ...
-    def bytes_in(self, slots: SlotSet) -> Steps[int]: ...
+    def bytes_in(self, slots: SlotSet) -> Steps[tuple[int, int]]: ...
+    def vocabulary_bytes(self) -> int: ...
 
 
 class IndexRoom:
@@ -26,6 +27,10 @@ class IndexRoom:
     def __init__(self, indexes: IndexSizes) -> None:
         self._indexes = indexes
         self._final_bytes = 0
+
+    def needed_bytes(self, size_bytes: int, vocabulary_bytes: int) -> int:
+        """Our indexes may have the same words already. In doubt a move that fits must not fail."""
+        return max(size_bytes - min(vocabulary_bytes, self._indexes.vocabulary_bytes()), 0)
 
     def reserve(self, size_bytes: int) -> None:
         """Call before the keys are published."""

@@ -30,7 +30,8 @@ In the snapshot for a Shoal target, which passes it on to its replicas:
 
 Before the keys, for a Shoal target:
 
-    … CAPA shoal-entries <bytes>    what search indexes hold for them (`index_room`)
+    … CAPA shoal-entries <bytes> <bytes>
+                                    what search indexes hold for them, and its vocabulary (`index_room`)
 
 Between shards with records (`gossip.durable.moves`), in Redis's protocol too:
 

@@ -63,8 +63,10 @@ class Snapshotter:
         names = await self._peers.known_commands(job.target)
         is_shoal = dialect is RdbDialect.REDIS and not self._peers.is_redis(job.target)
         content = slots_content(slots, dialect, template_hint() if is_shoal else b"")
-        if is_shoal and (index_bytes := await in_slices(self._indexes.bytes_in(slots))):
-            content = content._replace(head=iter([message(b"CAPA", ENTRIES, b"%d" % index_bytes)]))
+        if is_shoal and any(sizes := await in_slices(self._indexes.bytes_in(slots))):
+            content = content._replace(
+                head=iter([message(b"CAPA", ENTRIES, *(b"%d" % each for each in sizes))])
+            )
         if self._snapshots.kind:
             self._log.notice(f"Slot migration {job.label} is waiting for another snapshot to end.")
         await self._snapshots.idle()

@@ -375,6 +375,9 @@ class MigrationTarget:
     def out_of_memory(self) -> bool:
         return self.memory.is_over_limit()
 
+    def index_bytes(self, size_bytes: int, vocabulary_bytes: int) -> int:
+        return self._index_room.needed_bytes(size_bytes, vocabulary_bytes)
+
     def reserved_bytes(self) -> int:
         """What running imports must leave to search indexes."""
         if not self._imports:

@@ -41,6 +41,7 @@ from node.search.index.windows import count_in_scope, windows
 ALL_FIELDS, STEMMED_FIELDS, PHONETIC_FIELDS = range(3)
 """Kinds of TEXT fields."""
 
+_TERM_BYTES = 80
 _STEM_BYTES, _SOUND_BYTES = 190, 350  # Python's objects for one with a single word
 _STEP_KEYS = 2048
 _WEIGHTS_MAX = 256
@@ -218,22 +219,30 @@ class Index:
     def _forms_bytes(self) -> int:
         return len(self.stems.forms) * _STEM_BYTES + len(self.sounds.words) * _SOUND_BYTES
 
-    def bytes_in(self, slots: SlotSet) -> Steps[int]:
-        """Estimates what these slots' keys take: entries by their values' size, the rest by their number."""
+    def vocabulary_bytes(self) -> int:
+        """Estimates the memory of the distinct words and tags."""
+        return sum(map(len, self._terms())) * _TERM_BYTES + self._forms_bytes()
+
+    def bytes_in(self, slots: SlotSet) -> Steps[tuple[int, int]]:
+        """Estimates what these slots' keys take, and how much of that is vocabulary.
+
+        Entries count by their values' size, and the rest by their number.
+        """
         while self.lacks_keys and not self.is_dropped:
             self._scan_some()
             yield
         if self.is_dropped:
-            return 0
-        entry_bytes = self.indexer.entry_bytes + self._forms_bytes()
+            return 0, 0
+        entry_bytes, vocabulary_bytes = (
+            self.indexer.entry_bytes + self._forms_bytes(),
+            self.vocabulary_bytes(),
+        )
         other_bytes = max(self.memory_bytes() - entry_bytes - self.indexer.vacant_bytes, 0)
-        marks, start, size_bytes = _marks_of(slots), 0, 0.0
+        marks, start, of_count, of_bulk = _marks_of(slots), 0, 0.0, 0.0
         while not self.is_dropped and (shares := self.documents.shares_in(marks, start, 8 * _STEP_KEYS)):
-            of_count, of_bulk = shares
-            start += 8 * _STEP_KEYS
-            size_bytes += of_count * other_bytes + of_bulk * entry_bytes
+            start, of_count, of_bulk = start + 8 * _STEP_KEYS, of_count + shares[0], of_bulk + shares[1]
             yield
-        return int(size_bytes)
+        return int(of_count * other_bytes + of_bulk * entry_bytes), int(of_bulk * vocabulary_bytes)
 
     def _view(self, scope: KeyScope) -> View:
         now_ms = self._clock.now_ms
