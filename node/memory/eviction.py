@@ -304,11 +304,19 @@ class Eviction:
             self._exceeded_since_s = None
 
     def _reserved_bytes(self) -> int:
-        """What the index entries of slot imports will add. They reuse vacant room that counts already."""
+        """What the index entries of slot imports will add.
+
+        They reuse vacant room that counts already, and as an estimate they get a copy's allowance.
+        """
         if self._migrations is None or not (size_bytes := self._migrations.target.reserved_bytes()):
             return 0
         reused_bytes = max(self._indexes.vacant_bytes() - int(VACANT_SHARE * self._limit_bytes), 0)
-        return max(size_bytes - reused_bytes, 0)
+        allowance_bytes = int(DEAD_SHARE * self._limit_bytes) - self._index_excess_bytes
+        return max(size_bytes - reused_bytes - allowance_bytes, 0)
+
+    def expect_entries(self) -> None:
+        """Call when the keys of a slot import are about to be indexed."""
+        self._is_new_index = True
 
     def is_over_limit(self) -> bool:
         """Measures now whether memory use is above the limit, or slot imports will take it there."""

@@ -46,6 +46,7 @@ class MemoryLimit(Protocol):
     """See `node.memory.eviction`."""
 
     def is_over_limit(self) -> bool: ...
+    def expect_entries(self) -> None: ...
     def is_making_room(self) -> bool: ...
     def postpone(self, client: Client, argv: list[bytes]) -> Block: ...
 
@@ -253,6 +254,8 @@ class MigrationTarget:
     def publish(self, staging: Staging) -> int:
         """Makes the staged keys visible; returns their number."""
         self._index_room.reserve(staging.index_bytes)
+        if staging.index_bytes:
+            self.memory.expect_entries()
         self._slot_cleanup.take(staging.slots)
         self._slot_cleanup.finish(staging.slots)
         return staging.publish()
