@@ -124,7 +124,7 @@ cdef class Checks:
                 call.commit(False)  # a reply buffer that has grown is freed
             self._changes_seen = call.client.changes.total
             with gil:
-                self.deps.eviction.relieve(incoming_bytes(call))
+                self.deps.eviction.relieve(incoming_bytes(call, call.command))
                 if _is_restore(call) and self.deps.eviction.is_making_room():
                     return self._postpone(call, self.deps.eviction.postpone(call.client, call.arguments()))
             state = self.state.flags
@@ -192,7 +192,7 @@ cdef class Checks:
 
     cdef bint _lacks_memory(self, Call call) noexcept nogil:
         """Whether `node.memory.eviction` has to check the memory. It cannot evict while a long script serves others."""
-        cdef Py_ssize_t counted = counted_bytes(), incoming = incoming_bytes(call)
+        cdef Py_ssize_t counted = counted_bytes(), incoming = incoming_bytes(call, call.command)
         if counted + incoming > <Py_ssize_t> peek_size(<size_t*> &self.state.memory_alarm_bytes):
             if incoming or may_evict(call.command.flags):
                 set_eviction_due(self.state, True)

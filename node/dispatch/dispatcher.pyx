@@ -29,7 +29,7 @@ from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
 from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
-from node.dispatch.memory_limit cimport MAY_GROW, RESTORES, check_after_write, may_evict, was_postponed
+from node.dispatch.memory_limit cimport MAY_GROW, RESTORES, check_after_write, incoming_bytes, may_evict, was_postponed
 from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport UNIT_COPIES
 from node.dispatch.worker_eviction cimport WorkerEviction
@@ -621,7 +621,7 @@ cdef bint _process_after_evicting(Dispatcher dispatcher, Call call) except -1 no
         dispatcher._restore_locks()
         if call.client.is_connected:
             call.commit(False)  # a reply buffer that has grown is freed
-        call.deferral = (<WorkerEviction> dispatcher._eviction).make_room(call)
+        call.deferral = (<WorkerEviction> dispatcher._eviction).make_room(incoming_bytes(call, <Command> call.client.command))
         if call.deferral == GRANTED and dispatcher._process(call, call.client) != RUN_ON_MAIN:
             return True
     return False

@@ -5,7 +5,7 @@ from node.base.borrowed cimport bytes_data, list_item, list_len
 from node.base.state cimport ServerState
 from node.dispatch.call cimport Call
 from node.engine.core.memory cimport counted_bytes
-from node.registry.command cimport DENYOOM, WRITE
+from node.registry.command cimport DENYOOM, WRITE, Command
 
 cdef enum:
     MAY_GROW = 1 << 30  # a flag that the dispatcher gives to commands which add data, but run on a full node too
@@ -25,10 +25,10 @@ cdef inline bint was_postponed(Call call) noexcept nogil:
     return call._given is not None and list_len(call._given) == 2 and call.encoded == bytes_data(<bytes> list_item(call._given, 1))
 
 
-cdef inline Py_ssize_t incoming_bytes(Call call) noexcept nogil:
+cdef inline Py_ssize_t incoming_bytes(Call call, Command command) noexcept nogil:
     """The room that a long write, or a transaction with a write, needs beforehand. A copy of another node's data asks for none."""
     cdef Py_ssize_t size = 0
-    if adds_data(call.command.flags) and not call.command.flags & RESTORES:
+    if adds_data(command.flags) and not command.flags & RESTORES:
         size = call.request_bytes if was_postponed(call) else min(call.client.input.size, call.request_bytes)
     if call.client.transaction != NULL and adds_data(call.client.transaction.any_flags):
         size += call.client.transaction.size_bytes

@@ -2,7 +2,6 @@
 
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
-from node.dispatch.call cimport Call
 from node.dispatch.effects cimport Effects
 from node.dispatch.lock_set cimport LockSet
 from node.dispatch.retries cimport Retries
@@ -17,4 +16,4 @@ cdef class WorkerEviction(KeyEvictor):
     cdef Effects _effects
     cdef Retries _retries
 
-    cdef int make_room(self, Call call) except -2 nogil
+    cdef int make_room(self, Py_ssize_t incoming_bytes) except -2 nogil

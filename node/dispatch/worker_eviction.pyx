@@ -12,7 +12,7 @@ from node.base.atomics cimport peek_int64, poke_size
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock
 from node.client.queue cimport has_items
 from node.dispatch.lock_set cimport GRANTED, STOPPED
-from node.dispatch.memory_limit cimport incoming_bytes, set_eviction_due
+from node.dispatch.memory_limit cimport set_eviction_due
 from node.engine.core.memory cimport counted_bytes
 from node.engine.keyspace.eviction cimport Evicted
 from node.workers.exclusion cimport EVICTION, must_stop
@@ -33,7 +33,7 @@ cdef class WorkerEviction(KeyEvictor):
         self._eviction, self._clock, self._stats = eviction, clock, stats
         self._lock_set, self._effects, self._retries = lock_set, effects, retries
 
-    cdef int make_room(self, Call call) except -2 nogil:
+    cdef int make_room(self, Py_ssize_t incoming_bytes) except -2 nogil:
         """Evicts a batch, with the results of `LockSet.acquire`. The worker must hold the node's lock, and no slot."""
         cdef Py_ssize_t limit_bytes, margin_bytes, wanted_bytes, over_bytes
         cdef Evicted evicted
@@ -45,7 +45,7 @@ cdef class WorkerEviction(KeyEvictor):
                 return EVICTION
             limit_bytes, margin_bytes, samples = quota
         poke_size(<size_t*> &self._state.memory_alarm_bytes, limit_bytes)
-        limit_bytes -= incoming_bytes(call)
+        limit_bytes -= incoming_bytes
         wanted_bytes = counted_bytes() - limit_bytes + margin_bytes
         if wanted_bytes <= margin_bytes:
             return GRANTED

@@ -89,6 +89,7 @@ def test_they_go_on_beside_an_endless_script(ready_node, threaded):
     for tag in range(80):  # none is the script's slot
         fill(client, f"{{{tag}}}", 100)
     assert 1000 < client.call("DBSIZE") < 5000
+    assert client.call("SET", "{a}", bytes(MB // 2)) == b"OK"  # it needs its room beforehand
     assert client.call("QUIT") == b"OK"
     assert client.is_closed()
 
