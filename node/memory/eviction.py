@@ -40,8 +40,7 @@ Nothing is evicted for the dead entries of search indexes. A purge reads a whole
 for every write: dead entries do not count up to `DEAD_SHARE` of the limit. A full node purges any more before
 it evicts, refuses writes or fails an import. Writers run its steps, and so cannot outrun it. The room that
 dead documents leave in arrays is only reused, and does not count up to `VACANT_SHARE`. A dropped index is
-freed before any key. Dead entries are only estimated, so the index of a copy may count up to `DEAD_SHARE`
-more; that excess counts gradually, as writes evict.
+freed before any key.
 
 An eviction is propagated to replicas and the AOF as DEL, or UNLINK with lazyfree-lazy-eviction.
 
@@ -49,9 +48,7 @@ What does not count. Requests, replies and all other data in transit are *exempt
 memory: the allocator leaves them out of its total (`node.engine.core.memory`). Memory that is not known by
 allocation is subtracted here: the backlog, a snapshot's shadows, and search queries (`node.search.budget`).
 
-A key from before an LRU or LFU policy grows when its first use is recorded. What reads add in this way is
-*deferred*: each later change makes one key's share of it count, so only writes evict for it. A load
-adds the same to all such keys, so an excess of that size is deferred after a start or a promotion too.
+What reads and copies add to keys and indexes counts only as writes arrive (`node.memory.deferred`).
 
 Source: https://redis.io/docs/reference/eviction/
 """
@@ -69,9 +66,7 @@ from node.client.client import Client
 from node.config import table as directives
 from node.config.checks import existing_databases
 from node.context import NodeContext
-from node.dataset.changes import Changes
 from node.dataset.lazyfree import LazyFree
-from node.dispatch.effects import first_use_bytes
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
 from node.engine.core import templates
@@ -79,6 +74,7 @@ from node.engine.core.memory import counted_bytes
 from node.engine.hashes.sharing import SharingWalk
 from node.engine.keyspace.eviction import KeyEvictor
 from node.memory.compression import Compression
+from node.memory.deferred import USE_BYTES, DeferredEntries, DeferredUses, IndexProgress
 from node.observe.access import AccessRecorder
 from node.observe.info import Derived, If, Of, Sources
 from node.observe.memory import MemoryWatch
@@ -99,7 +95,6 @@ _PURGE_STEP_BYTES = 6 << 10  # of growth: `DEAD_SHARE` of what a step reads
 _SLICE_S = 0.0005
 _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees its buffers after its keys
 _BATCH_KEYS = 128
-_USE_BYTES = 4  # of a key's LRU/LFU data
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
 _SHARING_GROWTH_BYTES_MIN = 2 << 20
@@ -116,41 +111,14 @@ class QueryMemoryUsage(Protocol):
     released_bytes: int
 
 
-class Indexes(Protocol):
+class Indexes(IndexProgress, Protocol):
     """The search indexes: see `node.search.service`."""
 
     def dead_bytes(self) -> int: ...
     def vacant_bytes(self) -> int: ...
     def purge_some(self) -> bool: ...
-    def live_bytes(self) -> int: ...
-    def is_indexing(self) -> bool: ...
     def dropped_bytes(self) -> int: ...
     def free_dropped(self) -> bool: ...
-
-
-class DeferredUses:
-    """The memory that reads have added to keys, and that does not count yet."""
-
-    def __init__(self, changes: Changes) -> None:
-        self._changes = changes
-        self.count_all()
-
-    def count_all(self) -> None:
-        self._counted_bytes = self._seen_bytes = first_use_bytes()
-        self._change_count = self._changes.total
-
-    def count_some(self) -> None:
-        """Counts a share for each change since the last call, out of what had been added by then."""
-        share_bytes = _USE_BYTES * max(self._changes.total - self._change_count, 0)
-        self._counted_bytes = min(self._counted_bytes + share_bytes, self._seen_bytes)
-        self._seen_bytes, self._change_count = first_use_bytes(), self._changes.total
-
-    def add(self, size_bytes: int) -> None:
-        self._counted_bytes -= size_bytes
-        self._change_count = self._changes.total
-
-    def size_bytes(self) -> int:
-        return first_use_bytes() - self._counted_bytes
 
 
 class Eviction:
@@ -176,7 +144,8 @@ class Eviction:
         self._config = context.config
         self._log = context.log
         self._stats = context.stats
-        self._deferred = DeferredUses(context.changes)
+        self._uses = DeferredUses(context.changes)
+        self._entries = DeferredEntries(indexes)
         self._server_state = context.server_state
         self._lazyfree = lazyfree
         self._watch = watch
@@ -186,8 +155,6 @@ class Eviction:
         self._queries = queries
         self._indexes = indexes
         self._is_purging = False
-        self._is_new_index = False  # a copy is indexing its keys
-        self._index_excess_bytes = 0
         self._timers = context.timers
         self._propagation = propagation
         self._snapshots = snapshots
@@ -223,8 +190,6 @@ class Eviction:
     # Settings
 
     def _set_limit(self, limit_bytes: int) -> None:
-        self._deferred.count_all()
-        self._index_excess_bytes = 0
         self._limit_bytes = min(limit_bytes, _LIMIT_BYTES_MAX)
         self._margin_bytes = min(limit_bytes >> 8, _MARGIN_BYTES_MAX)
         self._server_state.set(StateFlag.MAXMEMORY, limit_bytes > 0)
@@ -249,7 +214,12 @@ class Eviction:
         self.start_afresh()
 
     def _follow_limit(self, limit_bytes: int) -> None:
-        self._is_new_copy, self._is_new_index, self._sharing = False, False, iter(())
+        if 0 < self._limit_bytes <= limit_bytes:
+            self._uses.count(self._entries.count(limit_bytes - self._limit_bytes))
+        else:
+            self._is_new_copy, self._sharing = False, iter(())
+            self._uses.count_all()
+            self._entries.count_all()
         self._set_limit(limit_bytes)
         if limit_bytes and (used_bytes := self._watch.measure().used_bytes) > limit_bytes:
             self._left_bytes = used_bytes - limit_bytes
@@ -287,8 +257,8 @@ class Eviction:
         backlog_bytes = self._replication.backlog_reserve.not_counted_bytes()
         index_bytes = min(self._indexes.dead_bytes(), int(DEAD_SHARE * self._limit_bytes))
         index_bytes += min(self._indexes.vacant_bytes(), int(VACANT_SHARE * self._limit_bytes))
-        index_bytes += self._index_excess_bytes
-        return self._queries.charged_bytes + self._deferred.size_bytes() + backlog_bytes + index_bytes
+        index_bytes += self._entries.size_bytes
+        return self._queries.charged_bytes + self._uses.size_bytes() + backlog_bytes + index_bytes
 
     def _counted_dead_bytes(self) -> int:
         return max(self._indexes.dead_bytes() - int(DEAD_SHARE * self._limit_bytes), 0)
@@ -311,12 +281,13 @@ class Eviction:
         if self._migrations is None or not (size_bytes := self._migrations.target.reserved_bytes()):
             return 0
         reused_bytes = max(self._indexes.vacant_bytes() - int(VACANT_SHARE * self._limit_bytes), 0)
-        allowance_bytes = int(DEAD_SHARE * self._limit_bytes) - self._index_excess_bytes
+        allowance_bytes = int(DEAD_SHARE * self._limit_bytes) - self._entries.size_bytes
         return max(size_bytes - reused_bytes - allowance_bytes, 0)
 
     def expect_entries(self) -> None:
         """Call when the keys of a slot import are about to be indexed."""
-        self._is_new_index = True
+        if self._limit_bytes:
+            self._entries.begin(self._indexes.live_bytes())
 
     def is_over_limit(self) -> bool:
         """Measures now whether memory use is above the limit, or slot imports will take it there."""
@@ -362,11 +333,13 @@ class Eviction:
         """
         if not self._limit_bytes:
             return
-        self._deferred.count_some()
+        self._uses.count_some()
         if self._is_new_copy and self.is_allowed():
             self._settle_copy()
-        if self._is_new_index:
-            self._settle_indexes()
+        if self._entries.is_growing:
+            self._defer_entries()
+        elif self._entries.size_bytes and self._has_room_for_entries():
+            self._entries.count_all()
         if self._compaction is not None and self.is_allowed():
             if next(self._compaction, False):
                 self._go_on_soon()
@@ -402,19 +375,27 @@ class Eviction:
         self._watch.measure()
         self._sharing = self._share_names() if any(each.count for each in self._databases) else iter(())
         over_bytes = self._over_bytes(self.not_counted_bytes())
-        uses_bytes = _USE_BYTES * sum(each.count for each in self._databases)
+        uses_bytes = USE_BYTES * sum(each.count for each in self._databases)
         if self._accesses.usage() and 0 < over_bytes <= uses_bytes:
-            self._deferred.add(min(over_bytes + self._margin_bytes, uses_bytes))
-        self._is_new_index = self._indexes.is_indexing() or self._indexes.live_bytes() > 0
+            self._uses.add(min(over_bytes + self._margin_bytes, uses_bytes))
+        if (index_bytes := self._indexes.live_bytes()) > 0 or self._indexes.is_indexing():
+            self._entries.begin(0 if over_bytes - index_bytes <= DEAD_SHARE * self._limit_bytes else None)
 
-    def _settle_indexes(self) -> None:
-        """Leaves out a copy's excess, as far as its original may have taken it for dead entries."""
-        self._is_new_index = self._indexes.is_indexing()
-        if not self._is_new_index:
+    def _defer_entries(self) -> None:
+        if not self._indexes.is_indexing():
             self._watch.measure()
-        if (over_bytes := self._over_bytes(self.not_counted_bytes()) + _MARGIN_BYTES_MAX) > 0:
-            allowance_bytes = min(int(DEAD_SHARE * self._limit_bytes), max(self._indexes.live_bytes(), 0))
-            self._index_excess_bytes = min(self._index_excess_bytes + over_bytes, allowance_bytes)
+        entries, error_bytes = self._entries, int(DEAD_SHARE * self._limit_bytes)
+        entries.grow(self._over_bytes(self.not_counted_bytes()) + _MARGIN_BYTES_MAX, error_bytes)
+        if not entries.is_growing and entries.size_bytes > error_bytes + _MARGIN_BYTES_MAX:
+            self._log.warning(
+                f"The search indexes of loaded or imported keys exceed maxmemory by {entries.size_bytes} "
+                "bytes. Raise the limit, or writes will evict more than they add, or be refused."
+            )
+
+    def _has_room_for_entries(self) -> bool:
+        """Queries count here, since their charge may be above their memory."""
+        not_counted_bytes = self._lasting_bytes() - self._entries.size_bytes - self._queries.charged_bytes
+        return self._over_bytes(not_counted_bytes) < -_MARGIN_BYTES_MAX
 
     def worker_quota(self) -> tuple[int, int, int] | None:
         """Decides how a worker evicts; None if the main thread must call `relieve` instead.
@@ -426,7 +407,7 @@ class Eviction:
             return None
         if self._is_new_copy or self._compaction is not None or self._counted_dead_bytes():
             return None
-        if self._is_new_index or self._index_excess_bytes or self._indexes.dropped_bytes():
+        if self._entries.is_growing or self._entries.size_bytes or self._indexes.dropped_bytes():
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
@@ -561,7 +542,7 @@ class Eviction:
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
-        self._index_excess_bytes -= min(max(freed_bytes, 0) // 2, self._index_excess_bytes)
+        self._entries.count(freed_bytes // 2)
         if freed_bytes >= over_bytes:  # no sooner, or each rescue would add to the excess of the last
             self._compression.relax()
         has_more = count + self.evictor.spared > 0

@@ -254,8 +254,7 @@ class MigrationTarget:
     def publish(self, staging: Staging) -> int:
         """Makes the staged keys visible; returns their number."""
         self._index_room.reserve(staging.index_bytes)
-        if staging.index_bytes:
-            self.memory.expect_entries()
+        self.memory.expect_entries()
         self._slot_cleanup.take(staging.slots)
         self._slot_cleanup.finish(staging.slots)
         return staging.publish()

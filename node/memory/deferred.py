@@ -1,0 +1,96 @@
+"""Memory that no write has added, and that counts toward maxmemory only gradually, as writes arrive.
+
+Otherwise a read, a restart or a slot move would evict keys. A higher limit absorbs such memory as far as it
+can, and a lower one counts all of it at once.
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from node.base.free_memory import can_allocate
+from node.dataset.changes import Changes
+from node.dispatch.effects import first_use_bytes
+
+USE_BYTES = 4  # of a key's LRU/LFU data
+_SPARE_BYTES = 64 << 20  # of the machine's or container's memory
+
+
+class IndexProgress(Protocol):
+    """See `node.search.service`."""
+
+    def is_indexing(self) -> bool: ...
+    def live_bytes(self) -> int: ...
+
+
+class DeferredUses:
+    """A key from before an LRU or LFU policy grows when its first use is recorded, or when it is loaded.
+
+    Each later change makes one key's share of that count.
+    """
+
+    def __init__(self, changes: Changes) -> None:
+        self._changes = changes
+        self.count_all()
+
+    def count_all(self) -> None:
+        self._counted_bytes = self._seen_bytes = first_use_bytes()
+        self._change_count = self._changes.total
+
+    def count(self, size_bytes: int) -> None:
+        left_bytes = max(self.size_bytes() - size_bytes, 0)
+        self.count_all()
+        self.add(left_bytes)
+
+    def count_some(self) -> None:
+        """Counts a share for each change since the last call, out of what had been added by then."""
+        share_bytes = USE_BYTES * max(self._changes.total - self._change_count, 0)
+        self._counted_bytes = min(self._counted_bytes + share_bytes, self._seen_bytes)
+        self._seen_bytes, self._change_count = first_use_bytes(), self._changes.total
+
+    def add(self, size_bytes: int) -> None:
+        self._counted_bytes -= size_bytes
+        self._change_count = self._changes.total
+
+    def size_bytes(self) -> int:
+        return first_use_bytes() - self._counted_bytes
+
+
+class DeferredEntries:
+    """What search indexes take beyond the limit for keys that were loaded or imported.
+
+    They can need more than on the original node, which may have skipped those keys, shared their words with
+    other keys, or taken some of their entries for dead.
+    """
+
+    def __init__(self, indexes: IndexProgress) -> None:
+        self._indexes = indexes
+        self.size_bytes = 0
+        self.is_growing = False
+        self._old_bytes: int | None = None
+
+    def begin(self, old_bytes: int | None) -> None:
+        """`old_bytes` of the indexes are for other keys. None means that the keys alone do not fit."""
+        if not self.is_growing:
+            self._old_bytes = None if old_bytes is None else old_bytes - self.size_bytes
+        self.is_growing = True
+
+    def grow(self, over_bytes: int, error_bytes: int) -> None:
+        """Defers an excess as far as new entries explain it. Their size may be off by `error_bytes`."""
+        self.is_growing = self._indexes.is_indexing()
+        if over_bytes <= 0:
+            return
+        live_bytes = max(self._indexes.live_bytes(), 0)
+        most_bytes = min(error_bytes, live_bytes)
+        if self._old_bytes is not None and can_allocate(_SPARE_BYTES):
+            most_bytes += max(live_bytes - max(self._old_bytes, 0), 0)
+        self.size_bytes = max(self.size_bytes, min(self.size_bytes + over_bytes, most_bytes))
+
+    def count(self, size_bytes: int) -> int:
+        """Returns the part of `size_bytes` that is left over."""
+        counted_bytes = min(max(size_bytes, 0), self.size_bytes)
+        self.size_bytes -= counted_bytes
+        return size_bytes - counted_bytes
+
+    def count_all(self) -> None:
+        self.size_bytes, self.is_growing = 0, False

@@ -1,0 +1,105 @@
+"""A copy evicts nothing for its search indexes, even if they are larger than the original's."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Iterator
+
+import psutil
+import pytest
+from redis import Redis
+from redis.exceptions import OutOfMemoryError
+
+from rare_words import FILL_WITH_RARE_WORDS
+from shoal.testing import Cluster, Node
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+COUNT = 6000
+LIMIT_BYTES = 4 << 20  # enough for the keys, but not for their entries
+CACHE = {"maxmemory": LIMIT_BYTES, "maxmemory-policy": "allkeys-lru", "repl-diskless-sync-delay": 0}
+COUNT_ALL = ("FT.SEARCH", "i", "*", "LIMIT", 0, 0, "TIMEOUT", 0)
+
+
+def fill_unindexed(node: Node) -> None:
+    node.call("EVAL", FILL_WITH_RARE_WORDS, 1, "{b}", COUNT)
+    node.call("FT.CREATE", "i", "SKIPINITIALSCAN", "SCHEMA", "t", "TEXT")
+
+
+def info(node: Node) -> dict:
+    with Redis(port=node.port, socket_timeout=60) as client:
+        return client.info()
+
+
+def assert_complete(node: Node) -> None:
+    assert node.call(*COUNT_ALL) == [COUNT]
+    node.call("SET", "{b}new", 1)
+    wait_until(lambda: not info(node)["current_eviction_exceeded_time"])
+    assert node.call("DBSIZE") == COUNT + 1
+    assert info(node)["used_memory"] > 1.5 * LIMIT_BYTES
+
+
+@pytest.fixture
+def original() -> Iterator[Node]:
+    with Node(config=CACHE) as node:
+        fill_unindexed(node)
+        yield node
+
+
+@pytest.fixture
+def restarted(original: Node) -> Node:
+    original.call("SAVE")
+    original.restart()
+    assert_complete(original)
+    return original
+
+
+def test_only_a_lower_limit_evicts_after_a_restart(restarted: Node) -> None:
+    restarted.call("CONFIG", "SET", "maxmemory", LIMIT_BYTES + 1000)
+    assert_complete(restarted)
+    restarted.call("CONFIG", "SET", "maxmemory", LIMIT_BYTES)
+    wait_until(lambda: restarted.call("DBSIZE") < 0.8 * COUNT)
+
+
+def test_writes_bring_a_cache_back_to_its_limit(restarted: Node) -> None:
+    for key in range(400):
+        restarted.call("SET", key, bytes(50_000))
+    wait_until(lambda: info(restarted)["used_memory"] < 1.4 * LIMIT_BYTES)
+
+
+def test_the_limit_holds_again_once_the_data_fit(restarted: Node) -> None:
+    restarted.call("CONFIG", "SET", "maxmemory-policy", "noeviction")
+    restarted.call("FT.DROPINDEX", "i")
+    wait_until(lambda: info(restarted)["mem_not_counted_for_evict"] < 100_000)
+    with Redis(port=restarted.port, socket_timeout=60) as client, pytest.raises(OutOfMemoryError):
+        client.set("long", bytes(LIMIT_BYTES))
+
+
+def test_a_promotion_evicts_nothing(original: Node) -> None:
+    with Node(config=CACHE) as replica:
+        replica.call("REPLICAOF", "127.0.0.1", original.port)
+        wait_until(lambda: info(replica)["master_link_status"] == "up")
+        replica.call(*COUNT_ALL)
+        replica.call("REPLICAOF", "NO", "ONE")
+        assert_complete(replica)
+
+
+@pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs prlimit")
+def test_a_node_whose_machine_is_full_evicts(original: Node) -> None:
+    with Node(config=CACHE) as replica:
+        replica.call("REPLICAOF", "127.0.0.1", original.port)
+        wait_until(lambda: info(replica)["master_link_status"] == "up")
+        replica.call(*COUNT_ALL)
+        size_bytes = psutil.Process(replica.pid).memory_info().vms
+        resource.prlimit(replica.pid, resource.RLIMIT_AS, (size_bytes + (40 << 20), resource.RLIM_INFINITY))
+        replica.call("REPLICAOF", "NO", "ONE")
+        wait_until(lambda: replica.call("DBSIZE") < 0.8 * COUNT)
+
+
+def test_an_atomic_move_evicts_nothing() -> None:
+    with Cluster(shards=2, replicas=0, config=CACHE | {"cluster-node-timeout": 60_000}) as cluster:
+        source, target = cluster.primaries
+        fill_unindexed(source)
+        cluster.reshard([cluster.slot_of("b")], to=target)
+        assert_complete(target)
