@@ -126,7 +126,8 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
                 is_misrouted = call.command.identity == SELECT and _has_unsharded(call.client.databases)
                 continue
         dispatcher.run(call)
-        if call.from_primary and call.out[start] == c"-":  # the commands after it assume data that we do not have
+        if call.from_primary and not call.client.imports and call.out[start] == c"-":
+            # The commands after it assume data that we do not have.
             call.client.command = <PyObject*> call.command
             size = call.out_bytes - start
             call.drop_reply(begin)

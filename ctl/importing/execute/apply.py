@@ -10,7 +10,8 @@ repeat a relative TTL, as Redis before 7.0 sends it, once that is late. Without 
 also have expired here before its command arrives.
 
 The cluster's own keys are stale too. Its clients may create one at any time, so the cluster is asked for each
-key that the journal lacks, and the journal forgets each key that a command deletes.
+key that the journal lacks, and the journal forgets each key that a command deletes. See also
+`ctl.importing.execute.ownership`.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from ctl.errors import CtlError
 from ctl.execute.lock import KEY
 from ctl.importing.execute.discarded import RecentWrites
 from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.ownership import OwnershipGuard
 from ctl.importing.execute.target import LiveTarget, ResyncError, SourceLostDataError
 from ctl.sources.execute.clocks import shifted_time
 from node.formats.stream_marks import FLUSHED_SLOT
@@ -42,7 +44,6 @@ _WITH_DEFAULTS = (b"bf.", b"cf.", b"ts.")
 _SCRIPTS = (b"eval", b"evalsha")
 _EXPIRING_MEMBERS = (b"expiremember", b"expirememberat", b"pexpirememberat")  # of KeyDB
 _QUIET = rules.IGNORED | {b"select"}  # a new primary begins its stream with SELECT
-_DELETING = (b"del", b"unlink")
 _LEAVING_KEY = frozenset(b"set incr incrby decr decrby hset hincrby lpush rpush sadd zadd xadd".split())
 """Frequent commands after which their key exists, so the cluster need not be asked."""
 _RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
@@ -108,6 +109,7 @@ class ApplyContext:
     journal: ImportJournal
     functions: FunctionLoader
     outcome: RestoreResult
+    replaces_own: bool
 
 
 class StreamApplier:
@@ -341,32 +343,26 @@ class StreamApplier:
         written = {*batch.first.keys, *batch.derived}
         goal, journal = database.goal, self._into.journal
         self.recent.add(goal, written)
+        skipped: set[bytes] = set()
         if own := await self._target.existing(goal, (written | batch.used) - journal.keys[goal]):
             database.own_keys |= own
             skipped = own if own.isdisjoint(batch.used) else own | batch.used  # which may depend on those
             batch.first.skip(skipped)
             batch.second.skip(skipped)
             database.stale |= written & skipped
-            written -= skipped
-        journal.record_keys(goal, written)
-        replies = await self._send(database, batch.first, batch.derived)
+        replies = await self._send(database, batch.first, skipped, batch.derived, batch.used)
         for pop, push in batch.moves:
             if isinstance(element := replies[pop], bytes):  # without one the push fails
                 batch.second.commands[push] += (element,)
-        await self._send(database, batch.second, ())
-        journal.forget_keys(goal, await self._deleted_by(batch, goal))
-
-    async def _deleted_by(self, batch: CommandBatch, db: int) -> set[bytes]:
-        last = {
-            key: argv[0].lower()
-            for queue in (batch.first, batch.second)
-            for key, argv in zip(queue.keys, queue.commands, strict=True)
-        } | dict.fromkeys(batch.derived, b"")
-        doubtful = {key for key, name in last.items() if name not in _LEAVING_KEY}
-        return doubtful - await self._target.existing(db, (k for k in doubtful if last[k] not in _DELETING))
+        await self._send(database, batch.second, skipped, set(), set())
 
     async def _send(
-        self, database: SourceDatabase, queue: CommandQueue, derived: Iterable[bytes]
+        self,
+        database: SourceDatabase,
+        queue: CommandQueue,
+        skipped: set[bytes],
+        derived: set[bytes],
+        used: set[bytes],
     ) -> list[Reply]:
         """Sends the queued commands.
 
@@ -374,10 +370,21 @@ class StreamApplier:
         """
         if not queue.keys:
             return []
+        goal, journal = database.goal, self._into.journal
+        written = {*queue.keys, *derived} - skipped
+        absent = (written | (used - skipped)) - journal.keys[goal]
+        pairs = zip(queue.keys, queue.commands, strict=True)
+        deletable = derived | {key for key, argv in pairs if argv[0].lower() not in _LEAVING_KEY}
+        guard = OwnershipGuard(
+            self._target, journal, goal, absent, deletable - skipped, used, self._into.replaces_own
+        )
+        journal.record_keys(goal, written)
         if self._target.keeps_expired:
-            replies = await self._run(database.goal, queue)
+            replies = await guard.run(queue.keys, queue.commands)
         else:
-            replies = await self._run_with_expiry(database, queue)
+            replies = await self._run_with_expiry(database, queue, guard)
+        if guard.found:
+            database.stale |= written
         for at in [at for at, reply in enumerate(replies) if type(reply) is ReplyError]:
             error, key = replies[at], queue.keys[at]
             assert isinstance(error, ReplyError)
@@ -396,11 +403,9 @@ class StreamApplier:
                     database.stale.update([queue.keys[at]], derived)
         return replies
 
-    async def _run(self, db: int, queue: CommandQueue) -> list[Reply]:
-        slot_of = self._target.slot_of
-        return await self._target.run(db, [slot_of(db, key) for key in queue.keys], queue.commands)
-
-    async def _run_with_expiry(self, database: SourceDatabase, queue: CommandQueue) -> list[Reply]:
+    async def _run_with_expiry(
+        self, database: SourceDatabase, queue: CommandQueue, guard: OwnershipGuard
+    ) -> list[Reply]:
         """A command would revive an expired key without its TTL. So a PTTL precedes it, and a key that is
         missing or about to expire becomes stale. HINCRBY would do the same to a field.
         """
@@ -411,7 +416,7 @@ class StreamApplier:
             elif not _overwrites(argv):
                 probes.append(probed.add(key, (b"PTTL", key)))
             positions.append(probed.add(key, argv))
-        replies = await self._run(database.goal, probed)
+        replies = await guard.run(probed.keys, probed.commands)
         for at in probes:
             if not isinstance(ttl_ms := replies[at], int) or -1 != ttl_ms < _EXPIRING_MS:
                 database.stale.add(probed.keys[at])

@@ -299,6 +299,7 @@ class SyncSession:
             journal,
             FunctionLoader(target, order.into.existing, self._outcome, journal.record_removal),
             self._outcome,
+            replaces_own=order.into.existing == "replace",
         )
         kind: type[NotifiedFollower | SourceFollower] = NotifiedFollower if order.scans else SourceFollower
         for shard, history in enumerate(histories):

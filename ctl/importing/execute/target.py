@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import compress
 
@@ -237,13 +237,19 @@ class LiveTarget(SlotRouter):
                 raise refused(self.owner(slot), "EXISTS", reply)
         return set(compress(names, replies))
 
-    async def gone(self, db: int, keys: Iterable[bytes]) -> set[bytes]:
-        """Those that clients cannot see. In import mode, an expired key still exists for the import."""
+    async def gone(self, db: int, keys: Iterable[bytes]) -> dict[bytes, bool]:
+        """Those that clients cannot see, and whether each still exists for the import, as an expired key
+        does in import mode.
+        """
         if not (names := list(keys)):
-            return set()
+            return {}
         slots = [self.slot_of(db, key) for key in names]
         replies = await self.run(db, slots, [("PTTL", key) for key in names])
-        return {key for key, ttl_ms in zip(names, replies, strict=True) if ttl_ms in (0, -2)}
+        return {key: ttl_ms == 0 for key, ttl_ms in zip(names, replies, strict=True) if ttl_ms in (0, -2)}
+
+    def count_replaced(self, own: Collection[bytes]) -> None:
+        self.replaced_count += len(own)
+        self.last_replaced = min(own, default=self.last_replaced)
 
     async def remove_definitions(self, removals: Iterable[Removal]) -> None:
         """They may be gone already. Raises CtlError."""
@@ -328,7 +334,7 @@ class LiveLoader(KeyLoader):
                 by_db[entry.db].append(entry)
         for db, some in by_db.items():
             own = self._own_keys[db].intersection(entry.key for entry in some)
-            self._own_keys[db] -= await self._target.gone(db, own)
+            self._own_keys[db].difference_update(await self._target.gone(db, own))
             own &= self._own_keys[db]
             if self._replaces_own:
                 self._take_over(db, own)
@@ -344,11 +350,9 @@ class LiveLoader(KeyLoader):
             self._old[db] -= {e.key for e in some if e.expire_at_ms is None or e.expire_at_ms > now_ms}
 
     def _take_over(self, db: int, own: set[bytes]) -> None:
-        if own:
-            self._journal.record_keys(db, own)
-            self._own_keys[db] -= own
-            self._target.replaced_count += len(own)
-            self._target.last_replaced = min(own)
+        self._journal.record_keys(db, own)
+        self._own_keys[db] -= own
+        self._target.count_replaced(own)
 
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         new = self._journal.record_keys(db, (entry.key for entry in entries))
@@ -358,7 +362,7 @@ class LiveLoader(KeyLoader):
         self._journal.forget_keys(db, new.intersection(failed))
         own = {key for key, why in failed.items() if not isinstance(why, ReplyError) or why.code == "BUSYKEY"}
         if gone := await self._target.gone(db, own):
-            self._journal.record_keys(db, gone)
+            self._journal.record_keys(db, compress(gone, gone.values()))
             return await self._write(slots, entries, db)
         if own and self._replaces_own:
             self._take_over(db, own)

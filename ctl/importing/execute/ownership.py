@@ -1,0 +1,138 @@
+"""Tells imported keys from the cluster's own while a live import creates and deletes them.
+
+A client may create a key right after the import has found it absent, or has deleted it. So the commands of
+such a slot run in a transaction. It begins by reading the keys that should be absent, and ends by asking for
+those that may be gone. A transaction has no conditions, so a client's value can only be put back afterwards.
+
+A key whose only command is SET or DEL needs no transaction: SET has NX, and the result of DEL is known.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+
+from ctl.errors import CtlError
+from ctl.execute.slots.slot_move import Command
+from ctl.importing.execute.journal import ImportJournal
+from ctl.importing.execute.target import LiveTarget
+from ctl.text import listed, name_of
+from node.resp.client import Reply, ReplyError
+
+
+@dataclass(frozen=True, slots=True)
+class OwnershipGuard:
+    """The `absent` keys were not in the cluster a moment ago, and commands may delete the `deletable`.
+
+    `found` gets the absent keys that were there after all, so that the commands ran on other data.
+    """
+
+    target: LiveTarget
+    journal: ImportJournal
+    db: int
+    absent: set[bytes]
+    deletable: set[bytes]
+    shared: set[bytes]  # the keys of commands that have several
+    replaces_own: bool
+    found: set[bytes] = field(default_factory=set)
+
+    async def run(self, keys: Sequence[bytes], commands: Sequence[tuple[bytes, ...]]) -> list[Reply]:
+        """Sends each command to its key's owner, and has the journal forget the keys that are gone.
+
+        Raises CtlError, also if a command has written a client's key that may not be replaced.
+        """
+        slot_of, db = self.target.slot_of, self.db
+        created, deleted = self._lone_commands(keys, commands)
+        absent, deletable = [*self.absent.difference(created)], [*self.deletable.difference(deleted)]
+        commands = [*commands]
+        for at in created.values():
+            commands[at] += (b"NX",)
+        reads = [(name, key) for name in (b"DUMP", b"PTTL") for key in absent]
+        replies = await self._in_transactions(
+            [slot_of(db, key) for key in (*absent, *absent, *keys, *deletable)],
+            [*reads, *commands, *((b"EXISTS", key) for key in deletable)],
+            {slot_of(db, key) for key in (*absent, *deletable)},
+        )
+        end = len(reads) + len(commands)
+        gone = [key for key, found in zip(deletable, replies[end:], strict=True) if found == 0]
+        results = replies[len(reads) : end]
+        gone += [key for key, at in deleted.items() if isinstance(results[at], int)]
+        gone += [key for key, at in created.items() if results[at] != b"OK"]
+        self.found.update(key for key, at in created.items() if results[at] is None)
+        taken: dict[bytes, Command] = {}
+        for key, payload, ttl_ms in zip(absent, replies, replies[len(absent) :], strict=False):
+            if isinstance(payload, bytes) and isinstance(ttl_ms, int):
+                self.found.add(key)
+                if key in self.journal.keys[db]:  # else it was only read
+                    taken[key] = ("RESTORE", key, 0 if ttl_ms == -1 else max(ttl_ms, 1), payload, "REPLACE")
+            elif isinstance(payload, ReplyError) and payload.code == "EXECABORT":
+                gone.append(key)
+        self.journal.forget_keys(db, gone)
+        if self.replaces_own:
+            self.target.count_replaced(taken)
+        elif taken:
+            self.journal.forget_keys(db, taken)
+            raise await self._put_back(taken)
+        return results
+
+    def _lone_commands(
+        self, keys: Sequence[bytes], commands: Sequence[tuple[bytes, ...]]
+    ) -> tuple[dict[bytes, int], dict[bytes, int]]:
+        """The positions of the SETs of absent keys and the DELs of others, if nothing else uses the key."""
+        created: dict[bytes, int] = {}
+        deleted: dict[bytes, int] = {}
+        uses = Counter(keys)
+        if lone := {key for key in (self.absent | self.deletable) - self.shared if uses[key] == 1}:
+            for at, key in enumerate(keys):
+                if key not in lone:
+                    continue
+                argv, is_absent = commands[at], key in self.absent
+                if is_absent and _is_plain_set(argv):
+                    created[key] = at
+                elif not is_absent and argv[0].lower() in (b"del", b"unlink"):
+                    deleted[key] = at
+        return created, deleted
+
+    async def _in_transactions(
+        self, slots: list[int], commands: list[Command], guarded: set[int]
+    ) -> list[Reply]:
+        """One for each `guarded` slot. If it is discarded, all its commands get the reply to EXEC."""
+        if not guarded:
+            return await self.target.run(self.db, slots, commands)
+        plain: list[int] = []
+        groups: dict[int, list[int]] = defaultdict(list)
+        for at, slot in enumerate(slots):
+            (groups[slot] if slot in guarded else plain).append(at)
+        routing, sent = [slots[at] for at in plain], [commands[at] for at in plain]
+        for slot, group in groups.items():
+            routing += [slot] * (len(group) + 2)
+            sent += [(b"MULTI",), *[commands[at] for at in group], (b"EXEC",)]
+        received = iter(await self.target.run(self.db, routing, sent))
+        replies = dict(zip(plain, received, strict=False))
+        for group in groups.values():
+            begun, *results, ended = islice(received, len(group) + 2)
+            if begun == b"OK":  # without permission for MULTI they have run one by one
+                results = ended if isinstance(ended, list) else [ended] * len(group)
+            replies.update(zip(group, results, strict=True))
+        return [replies[at] for at in range(len(commands))]
+
+    async def _put_back(self, taken: dict[bytes, Command]) -> CtlError:
+        """The error ends the import even if the connection is lost, since a new sync would hide it."""
+        slots = [self.target.slot_of(self.db, key) for key in taken]
+        try:
+            is_back = all(each == b"OK" for each in await self.target.run(self.db, slots, [*taken.values()]))
+        except CtlError:
+            is_back = False
+        fate = "was put back, without any later writes" if is_back else "may be lost"
+        names = listed(repr(name_of(key)) for key in sorted(taken))
+        return CtlError(
+            f"a client of the cluster has created {names} at the same time as the import; its data {fate}",
+            "Stop the clients that use the source's names, or --exclude those names. Then import again.",
+        )
+
+
+def _is_plain_set(argv: tuple[bytes, ...]) -> bool:
+    has_expiry = len(argv) == 5 and argv[3].lower() in (b"pxat", b"px", b"ex")
+    return argv[0].lower() == b"set" and (len(argv) == 3 or has_expiry)
