@@ -38,7 +38,7 @@ from ctl.plan.optional_types import TypeCount
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import defaults_of
-from ctl.sources.plan.formats import FileFormat, possible_formats
+from ctl.sources.plan.formats import FileFormat, possible_formats, require_replayable
 from ctl.sources.plan.origin import DataSource, FileContents
 from ctl.text import name_of
 from node.formats.aof_manifest import Manifest, ManifestError, parse
@@ -330,13 +330,15 @@ class _FileChecker:
         scanner = AofScanner(offset, skips_empty_lines=True)
         waiting: list[Argv] = []  # since MULTI
         begun: tuple[CommandBatch, int] | None = None
+        name = b""
         try:
             for piece in pieces:
                 for item in scanner.feed(piece):
                     if not isinstance(item, CommandBatch):
                         continue
                     for index, argv in enumerate(item.commands):
-                        name = argv[0].lower()
+                        previous, name = name, argv[0].lower()
+                        require_replayable(path, previous, name, argv)
                         if name == b"multi":
                             begun = item, index
                         elif name == b"exec":

@@ -354,3 +354,27 @@ def test_nothing_expires_in_an_aof(name: str, target: Side, ctl: Any, tmp_path: 
     )
     ctl("import", write_commands(tmp_path / name, lines), "--addr", target.address, "--yes")
     assert target.call("GET", "a") == b"2"
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "WATCH a; SET a 1; MULTI; SET a 2; EXEC",
+        "MULTI; SET a 2; PUBLISH channel; EXEC",
+        "MULTI; SET a 2; SELECT 1 0; EXEC",
+        "MULTI; SET a 2; EXEC now",
+        "MULTI; SET a 2; GET; EXEC",
+    ],
+)
+def test_a_transaction_that_a_server_aborts_is_not_imported(
+    lines: str, target: Side, ctl: Any, tmp_path: Path
+) -> None:
+    path = write_commands(tmp_path / "pipe.resp", lines.split(";"))
+    ctl("import", path, "--addr", target.address, "--yes", status=1)
+    assert not target.data()
+
+
+def test_a_watch_that_aborts_nothing_is_accepted(target: Side, ctl: Any, tmp_path: Path) -> None:
+    path = write_commands(tmp_path / "pipe.resp", ["WATCH a", "MULTI", "INCR a", "EXEC"] * 2)
+    ctl("import", path, "--addr", target.address, "--yes")
+    assert target.call("GET", "a") == b"2"
