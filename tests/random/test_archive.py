@@ -39,5 +39,6 @@ def test_a_restore_equals_the_source(server: str, seed: int, tmp_path: Path) -> 
                 archiver.moment()
         options = ["--addr", target.address, "--at", "latest", "--replace", "--yes"]
         result = CliRunner().invoke(cli, ["cluster", "restore", str(archiver.folder), *options])
-        assert result.exit_code == 0, result.output
+        may_differ = server == "redis" and any(key.kind == b"vectorset" for key in source.data().values())
+        assert result.exit_code == (1 if may_differ else 0), result.output
         compare_sides(source, target)

@@ -96,7 +96,7 @@ def rebuilt(
             assert time_ms is not None
             point = starting_point_for(archive.index, time_ms, now_ms)
             await check_cluster(into, selection)
-            rebuilder = Rebuilder(archive, point, scratch, replay, on_progress)
+            rebuilder = Rebuilder(archive, point, scratch, replay, selection, on_progress)
             if flush is None:
                 source, notes = await rebuilder.at(time_ms), []
                 if is_recent and not archive.is_store_only:

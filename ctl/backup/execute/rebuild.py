@@ -50,6 +50,7 @@ from ctl.backup.plan.backup import (
     slots_of,
 )
 from ctl.backup.plan.restore import RestoreSource, SourceFile
+from ctl.backup.plan.selection import KeySelection
 from ctl.backup.plan.stream import check_commands
 from ctl.errors import CtlError
 from ctl.execute.rdb import Cutter, Entry
@@ -81,6 +82,7 @@ class Rebuilder:
     point: StartingPoint
     scratch: Path
     options: ReplayOptions
+    selection: KeySelection
     on_progress: Callable[[TransferProgress], None]
 
     async def at(self, time_ms: int) -> RestoreSource:
@@ -109,8 +111,8 @@ class Rebuilder:
             files, keys = await TransferMeter(self.on_progress, "counting", size_bytes).in_thread(
                 partial(_select_keys, moment, snapshots, has_unsharded)
             )
-            of_vectors = await TransferMeter(self.on_progress, "checking types").in_thread(
-                partial(_vector_notes, paths, snapshots)
+            inexact = await TransferMeter(self.on_progress, "checking types").in_thread(
+                partial(_inexact_vectors, paths, files, self.selection)
             )
         except OSError as error:
             raise CtlError(
@@ -124,10 +126,11 @@ class Rebuilder:
             files=files,
             size_bytes=size_bytes,
             databases=frozenset(keys),
-            notes=(*moment.notes, *_limitations(paths), *of_vectors),
+            notes=(*moment.notes, *_limitations(paths)),
             users=manifest.users,
             nodes=manifest.nodes,
             time_ms=moment.time_ms,
+            missing=inexact,
         )
 
     async def _read_log(self, until_ms: int | None) -> tuple[Lineage, Checkpoint]:
@@ -214,19 +217,26 @@ def _limitations(paths: Sequence[ReplayPath]) -> list[str]:
     return []
 
 
-def _vector_notes(
-    paths: Sequence[ReplayPath], snapshots: Sequence[Path], on_bytes: Callable[[int], None]
-) -> list[str]:
-    for path, snapshot in zip(paths, snapshots, strict=True):
+def _inexact_vectors(
+    paths: Sequence[ReplayPath],
+    files: Sequence[SourceFile],
+    selection: KeySelection,
+    on_bytes: Callable[[int], None],
+) -> dict[str, str]:
+    for path, file in zip(paths, files, strict=True):
         if not is_since(path.base.server, HIDES_VECTORS):
             continue
-        for item in Cutter(payloads=False).read(snapshot, on_bytes):
-            if type(item) is Entry and command_for(item.kind) == b"vcard":
-                return [
-                    "Redis does not replicate a VADD that replaces a vector, so vector sets such as "
-                    f"{name_of(item.key)!r} lack the replacements since the backup."
-                ]
-    return []
+        for item in Cutter(payloads=False).read(file.path, on_bytes):
+            if type(item) is not Entry or command_for(item.kind) != b"vcard":
+                continue
+            is_selected = selection.target_db(item.db) is not None and selection.matches(item.key)
+            if is_selected and file.owned.has(item.db, item.key):
+                return {
+                    f"any vectors replaced since the backup, in sets such as {name_of(item.key)!r}": (
+                        "Redis does not replicate such a VADD; add them again, or --exclude the vector sets"
+                    )
+                }
+    return {}
 
 
 def _path_to(lineage: Lineage, shard: ShardState) -> ReplayPath:

@@ -68,7 +68,7 @@ class RestoreSource:
     """The files of a backup, or of the moment `time_ms` in an archive.
 
     `title`, `lines` and `notes` go into the plan. `databases` have keys, and `users` and `nodes` are as in a
-    manifest.
+    manifest. `missing` says what the files may lack and why, which makes the restore incomplete.
     """
 
     title: str
@@ -80,6 +80,7 @@ class RestoreSource:
     users: Mapping[str, str]
     nodes: tuple[str, ...]
     time_ms: int | None = None
+    missing: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +195,7 @@ def plan_restore(
     targets = [member for member in snapshot.primaries if member.line.slots]
     require_no_skew(targets, targets)
     risks = [*source.notes, *at_risk(keys, existing, "backup")]
+    risks += [f"It lacks {what}: {why}." for what, why in source.missing.items()]
     if keys and source.nodes and not any(member.node_id in source.nodes for member in snapshot.members):
         risks.append("The backup is of another cluster.")
     into = f"into {count(len(targets), 'primary')}: {', '.join(member.name for member in targets)}"

@@ -147,6 +147,7 @@ async def predict_restore(
         loader = DryRunLoader(target, into.existing, meter)
         functions = DryRunFunctions(target, existing_definitions(into, selection))
         await load_source(source, target.snapshot, loader, functions, databases, meter)
+    target.prediction.outcome.skipped |= source.missing
     return target.prediction
 
 

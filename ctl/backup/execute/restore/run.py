@@ -148,6 +148,9 @@ async def restore(
 
         await stoppable(work, outcome, how_to_continue(source, into.existing))
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    if source.missing:
+        outcome.skipped |= source.missing
+        outcome.verified = False
     outcome.others.clear()  # the plan has said what --db selects
     if source.time_ms is not None:
         outcome.time_ms, outcome.foreign = source.time_ms, 0  # replayed files overlap by design

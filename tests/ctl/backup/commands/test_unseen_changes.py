@@ -45,11 +45,16 @@ def test_only_a_flush_of_restored_keys_fails_a_restore(
             assert ("FLUSHDB" in said) == ("FLUSHDB" in event)
 
 
-def test_a_restore_warns_of_vectors_that_redis_may_have_replaced(ctl: Any, tmp_path: Path) -> None:
+def test_a_restore_fails_for_vectors_that_redis_may_have_replaced(ctl: Any, tmp_path: Path) -> None:
     redis = Cluster(shards=1, replicas=0, server=program("redis-8/redis-server"), config=SYNC_AT_ONCE)
     with started(redis) as cluster, Archiver(tmp_path / "archive", "--addr", cluster.address) as archiver:
         options = (str(archiver.folder), "--addr", cluster.address, "--skip-existing", "--yes", "--at")
         cluster.call("SET", "a", 1)
         assert "VADD" not in ctl("restore", *options, as_argument(archiver.moment()))
         cluster.call("VADD", "v", "VALUES", 2, 1, 0, "member")
-        assert "VADD" in ctl("restore", *options, as_argument(archiver.moment()))
+        options += (as_argument(archiver.moment()),)
+        cluster.call("DEL", "v")
+        assert "VADD" not in ctl("restore", *options, "--exclude", "v")
+        for mode in (["--dry-run"], []):
+            assert "VADD" in ctl("restore", *options, *mode, status=1)
+        assert cluster.call("VCARD", "v") == 1
