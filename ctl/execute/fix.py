@@ -23,6 +23,7 @@ from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.inspection import inspect
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.lock import locked
+from ctl.execute.only_copy import require_other_libraries
 from ctl.execute.runner import run
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
@@ -33,7 +34,16 @@ from ctl.plan.change import Change, Leave, Move, SetVoters, Step, check_current
 from ctl.plan.check import check
 from ctl.plan.clocks import require_no_early_expiry
 from ctl.plan.findings.slots import open_anywhere, strays
-from ctl.plan.fix import Diagnosis, FixOptions, UnfixedProblem, dead_member, moves_of, plan_fix
+from ctl.plan.fix import (
+    Diagnosis,
+    FixOptions,
+    UnfixedProblem,
+    dead_member,
+    handovers,
+    hidden_moves,
+    moves_of,
+    plan_fix,
+)
 from ctl.plan.membership import plan_leave
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.step_titles import step_title
@@ -75,32 +85,46 @@ async def diagnose(fleet: Fleet, looked: Inspection, wishes: FixOptions) -> Diag
     for by_slot in strays(looked).values():
         slots |= by_slot.keys()
     try:
-        facts = dict(looked.facts)
-        for view in looked.snapshot.views:
-            if view.myself.is_primary and (hidden := await count_hidden(fleet, view)):
-                facts[view.myself.node_id] = replace(looked.facts_of(view), hidden_keys=hidden)
+        looked = await _with_hidden(fleet, looked)
         collisions = await find_collisions(fleet, looked, sorted(slots), spare_idle=wishes.keep == "newer")
     except LinkError as error:
         raise UnreachableError(str(error)) from error
     except ReplyError as error:
         raise CtlError(f"cannot list keys: {error.text}") from error
-    found = plan_fix(replace(looked, facts=facts), collisions, wishes)
+    found = plan_fix(looked, collisions, wishes)
     return found.without(await _harmful(fleet, looked, found.change, wishes.ignore_maxmemory))
+
+
+async def _with_hidden(fleet: Fleet, looked: Inspection) -> Inspection:
+    """Raises UnreachableError."""
+    facts = dict(looked.facts)
+    try:
+        for view in looked.snapshot.views:
+            if view.myself.is_primary and (hidden := await count_hidden(fleet, view)):
+                facts[view.myself.node_id] = replace(looked.facts_of(view), hidden_keys=hidden)
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+    return replace(looked, facts=facts)
 
 
 async def _harmful(
     fleet: Fleet, looked: Inspection, change: Change, ignore_maxmemory: bool
 ) -> dict[Step, UnfixedProblem]:
-    """The repairs that would give keys to a node that has no room, or whose clock is ahead."""
+    """The repairs that would drop a library, or give keys to a node that is full or whose clock is ahead."""
     snapshot, accepted, found = looked.snapshot, list[Move](), dict[Step, UnfixedProblem]()
+    safe: list[AssignSlots] = []
     for step in (step for step in change.steps if isinstance(step, AssignSlots)):
         moves = moves_of(looked, step)
+        hidden = [_with_size(snapshot, move) for move in hidden_moves(looked, step)]
         try:
-            require_no_early_expiry(snapshot, moves)
+            await require_other_libraries(fleet, snapshot, handovers(snapshot, [*safe, step]))
+            require_no_early_expiry(snapshot, [*moves, *hidden])
             if limited_nodes(snapshot, step.owner) and not ignore_maxmemory:
                 sized = [_with_size(snapshot, m) for m in (await costs_of(fleet, snapshot, moves)).moves]
+                sized += [move for move in hidden if move not in accepted]
                 require_no_shortages(await find_shortages(fleet, snapshot, [*accepted, *sized]))
                 accepted += sized
+            safe.append(step)
         except PlanError as error:
             code = "foreign-keys" if open_anywhere(snapshot).isdisjoint(step.slots) else "open-slots"
             found[step] = UnfixedProblem(code, error.text, error.hint, step.slots)
@@ -149,7 +173,7 @@ async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) 
     started = trio.current_time()
     check_current(change, await where.look())
     async with Fleet(where.credentials) as fleet:
-        looked = await inspect(fleet, where.seeds)
+        looked = await _with_hidden(fleet, await inspect(fleet, where.seeds))
         for problem in (await _harmful(fleet, looked, change, where.ignore_maxmemory)).values():
             raise PlanError(problem.text, problem.action)
         await carry_out(change, fleet, where.credentials, where.seeds, on_event, timeout_s=where.timeout_s)

@@ -10,11 +10,11 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.inspection import inspection_of
 from ctl.inspection import parse_functions
-from ctl.plan.change import Step
+from ctl.plan.change import Move, Step
 from ctl.plan.clocks import require_no_early_expiry
 from ctl.plan.findings.slots import AWAIT_HANDOVER, strays
 from ctl.plan.only_copy import FIX_FIRST, given_up, only_copy, require_not_ahead, require_other_copy
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, slots_named
 
 
@@ -33,8 +33,7 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
         else:
             for replica in snapshot.replicas_of(member.node_id):  # they follow its last slot
                 require_not_ahead(replica, member)
-    if any(member.line.slots for member in members):
-        await _require_other_libraries(fleet, snapshot, members)
+    await require_other_libraries(fleet, snapshot, steps)
     if views := tuple(m.view for m in members if m.is_primary and m.view and m.view.key_count):
         looked = await inspection_of(fleet, ClusterSnapshot(views))
         for member, by_slot in strays(replace(looked, snapshot=snapshot)).items():
@@ -44,15 +43,28 @@ async def require_other_copies(fleet: Fleet, snapshot: ClusterSnapshot, steps: S
             raise only_copy(member, f"{count(keys, 'key')} in other nodes' slots", FIX_FIRST)
 
 
-async def _require_other_libraries(
-    fleet: Fleet, snapshot: ClusterSnapshot, leaving: Sequence[Member]
-) -> None:
-    """Function libraries do not move with slots."""
-    primaries = {member.view.address: member for member in snapshot.primaries if member.view}
-    answers = await call_each(fleet, [*primaries], ("FUNCTION", "LIST"))
-    names = {primaries[each.node]: {*(parse_functions(each.reply) or ())} for each in answers}
-    staying = [each for m, each in names.items() if m not in leaving and m not in snapshot.witnesses]
-    for member in (member for member in leaving if member.line.slots and member in names):
-        if lost := names[member].difference(*staying):
-            hint = "Load it on the other primaries, or remove it with FUNCTION DELETE."
-            raise only_copy(member, f"the function library {min(lost)}", hint)
+async def require_other_libraries(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> None:
+    """Raises PlanError if the steps empty a primary with its own library. Slots move without those."""
+    leaving = given_up(snapshot, steps)
+    takers = {step.target for step in steps if isinstance(step, Move)}
+    staying = [
+        m.view.address
+        for m in snapshot.primaries
+        if m.view and m not in leaving and (m.node_id in takers or m not in snapshot.witnesses)
+    ]
+    emptied = {m.view.address: m for m in leaving if m.view and m.line.slots}
+    for address, name in (await own_libraries(fleet, [*emptied], staying)).items():
+        hint = "Load the same code on the other primaries, or remove it with FUNCTION DELETE."
+        raise only_copy(emptied[address], f"the function library {name}", hint)
+
+
+async def own_libraries(
+    fleet: Fleet, nodes: Sequence[Address], others: Sequence[Address]
+) -> dict[Address, str]:
+    """Names a library of each node that has one whose code is on none of the `others`."""
+    if not nodes:
+        return {}
+    answers = await call_each(fleet, [*nodes, *others], ("FUNCTION", "LIST", "WITHCODE"))
+    found = {each.node: {*(parse_functions(each.reply) or {}).items()} for each in answers}
+    kept = [found[other] for other in others]
+    return {node: min(lost)[0] for node in nodes if (lost := found[node].difference(*kept))}

@@ -138,6 +138,10 @@ class Repairer:
             if member != owner and held:
                 waiting |= await self._forward(snapshot, member, owner, held, step.keep)
         await self._claim(owner, step.slots - snapshot.covered)
+        # A node migrates no keys of a slot without an owner, and ignores claims once it imports the slot.
+        if claimed := step.slots - snapshot.covered - SlotSet(open_anywhere(snapshot)):
+            owners = dict.fromkeys(claimed, step.owner)
+            await agreed(self._fleet, addresses(snapshot), owners, self._context.say)
         slots = step.slots - waiting
         snapshot = await self._context.look()
         for member in snapshot.primaries:

@@ -154,6 +154,29 @@ def moves_of(inspection: Inspection, step: AssignSlots) -> list[Move]:
     return [Move(holder, step.owner, slots) for holder, slots in held.items() if slots]
 
 
+def hidden_moves(inspection: Inspection, step: AssignSlots) -> list[Move]:
+    """The hidden keys that the step may move. Their slots are unknown, so all of them count."""
+    return [
+        Move(member.node_id, step.owner, SlotSet(), keys)
+        for member in inspection.snapshot.primaries
+        if member.node_id != step.owner
+        and (keys := inspection.facts_of(member).hidden_keys)
+        and step.slots - member.line.slots - SlotSet(member.line.importing)
+    ]
+
+
+def handovers(snapshot: ClusterSnapshot, steps: Sequence[AssignSlots]) -> list[Move]:
+    """The slots that the steps take from their owners, except from one that an earlier step gives others."""
+    moves, takers = list[Move](), set[str]()
+    for step in steps:
+        for member in snapshot.slot_owners:
+            if member.node_id == step.owner:
+                takers.add(step.owner)
+            elif member.node_id not in takers and (slots := member.line.slots & step.slots):
+                moves.append(Move(member.node_id, step.owner, slots))
+    return moves
+
+
 def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
     """The member to forget. Raises PlanError if it or one of its replicas may still run."""
     member = find_one(snapshot, name)

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 import trio
 
 from ctl.errors import CtlError, UnreachableError, UsageError
-from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.gather import refused
 from ctl.execute.local import cluster as local
@@ -16,9 +15,10 @@ from ctl.execute.local.membership import common_directives, copy_users, end_node
 from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
 from ctl.execute.local.node_files import read_directives
 from ctl.execute.local.save_state import save_state
+from ctl.execute.only_copy import own_libraries
 from ctl.execute.settings import CONFIG, settings_of
 from ctl.execute.users import give_users, save, shared_users, users_of
-from ctl.inspection import parse_config, parse_functions
+from ctl.inspection import parse_config
 from ctl.plan.copy_users import Settings, other_settings
 from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.plan.users import shared
@@ -132,12 +132,10 @@ async def take_in(
 
 
 async def _require_no_own_library(fleet: Fleet, address: Address, primary: Address) -> None:
-    answers = await call_each(fleet, [address, primary], ("FUNCTION", "LIST"))
-    own, kept = ({*(parse_functions(each.reply) or ())} for each in answers)
-    if lost := own - kept:
+    if lost := await own_libraries(fleet, [address], [primary]):
         raise CtlError(
-            f"{address} has the function library {min(lost)}, which it would lose",
-            "Load it on the primary, or remove it with FUNCTION DELETE.",
+            f"{address} has the function library {lost[address]}, which it would lose",
+            "Load the same code on the primary, or remove it with FUNCTION DELETE.",
         )
 
 

@@ -79,3 +79,15 @@ def test_an_emptied_primary_does_not_take_its_replica_along(ctl: Any, create: Cr
         lambda: "state:ok" in ctl("call", f"--node={port}", "CLUSTER", "INFO", status=None), "it is up"
     )
     assert "may have the only copy" in ctl("remove-node", str(port), "--dry-run", status=1)
+
+
+def test_fix_empties_no_node_with_the_only_copy_of_a_library(ctl: Any, create: Create) -> None:
+    port, reshard = with_empty_primary(ctl, create)
+    ctl(*reshard)
+    ctl("call", f"--node={port + 1}", "FUNCTION", "LOAD", LIBRARY)
+    send(port, f"CLUSTER SETSLOT 0 IMPORTING {send(port + 1, 'CLUSTER MYID')}")
+    send(port + 1, f"CLUSTER SETSLOT 0 MIGRATING {send(port, 'CLUSTER MYID')}")
+    for code in (LIBRARY.replace("1", "2"), LIBRARY):
+        assert "function library one" in ctl("fix", "--yes", status=1)
+        ctl("call", f"--node={port}", "FUNCTION", "LOAD", "REPLACE", code)
+    ctl("fix", "--yes")

@@ -250,7 +250,9 @@ def test_a_server_that_joins_sentinels_loses_no_library(
     watched("create", "--replicas=0", "--sentinels=1", f"--base-port={port}", f"--sentinel-port={port + 1}")
     node(other.port).function_load(code := "#!lua name=own\nredis.register_function('f', function() end)")
     assert "function library own" in watched("add", other.address, "--yes", status=1)
-    node(port).function_load(code)
+    node(port).function_load(f"{code} -- another version")
+    assert "function library own" in watched("add", other.address, "--yes", status=1)
+    node(port).function_load(code, replace=True)
     watched("add", other.address, "--yes")
 
 

@@ -481,3 +481,28 @@ def test_a_drill_saves_a_primary_whose_replica_would_copy_it(ctl: Any, create: C
     send(port, "SET b kept", "WAIT 1 0")
     replace(ctl, group="drill")("kill", "--duration", "0.1", *BRIEFLY, status=None)
     assert send(port, "GET b") == "kept"
+
+
+def test_fix_evicts_nothing_for_keys_that_redis_hides(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port, plan = create(2, 0, "--server", program("redis-8/redis-server")), str(tmp_path / "plan")
+    send(port + 1, "SETRANGE a 20000000 x", "SET {a}other kept")
+    half_move(port + 1, port)
+    ctl("call", *SETSLOT.split(), "STABLE")
+    ctl("fix", "--out", plan)
+    send(port + 1, "CONFIG SET maxmemory 16mb maxmemory-policy allkeys-lru")
+    for verb in (("fix",), ("apply", plan)):
+        assert "has no room" in ctl(*verb, "--yes", status=1)
+    send(port + 1, "CONFIG SET maxmemory 200mb")
+    ctl("fix", "--yes")
+    assert send(port + 1, "EXISTS a {a}other") == 2
+
+
+def test_fix_finds_hidden_keys_of_a_slot_without_an_owner(ctl: Any, create: Create) -> None:
+    stays_up = "--node-option=cluster-require-full-coverage=no"
+    port = create(2, 0, "--server", program("redis-8/redis-server"), stays_up)
+    half_move(port + 1, port)
+    ctl("call", *SETSLOT.split(), "STABLE")
+    send(port + 1, f"CLUSTER DELSLOTS {key_slot(b'a')}")
+    send(port, f"CLUSTER DELSLOTS {key_slot(b'a')}")
+    ctl("fix", "--cover-uncovered", "--patience=0", "--yes")
+    assert send(port + 1, "GET a") == "kept"
