@@ -15,7 +15,14 @@ from ctl.errors import UsageError
 from ctl.execute.gather import require_own_addresses
 from ctl.execute.local.cluster import AUTHORITIES
 from ctl.execute.tls import bundle, check_certificate
-from ctl.plan.certificates import AUTHORITY, DIRECTIVES, plan_certificates
+from ctl.plan.certificates import (
+    AUTHORITY,
+    DIRECTIVES,
+    PAIR,
+    certificate_risks,
+    has_separate_client,
+    plan_certificates,
+)
 from ctl.plan.change import Change, Roster
 from ctl.plan.passwords import NODES, SENTINELS
 
@@ -87,10 +94,15 @@ def rotate(
         steps = plan_certificates(changed, current, pair, authority, both or "", opts.program)
         now = next(iter(current.values()))[AUTHORITY] if local else ""
         if local is not None:
-            check_certificate(*pair, authority or now, local.host)
+            own = local.credentials.tls and local.credentials.tls.certificate  # ctl follows a shared file
+            as_client = authority is not None or any(
+                not has_separate_client(each) or each[PAIR[0]] == own for each in current.values()
+            )
+            check_certificate(*pair, authority or now, local.host, as_client=as_client)
         whose = counted(snapshot, (NODES, SENTINELS) if sentinels else (NODES,))
         title = f"change the certificates of {whose}"
-        return Change("rotate-certificates", title, Roster.of(snapshot), steps, ()), now
+        risks = certificate_risks(current, authority)
+        return Change("rotate-certificates", title, Roster.of(snapshot), steps, risks), now
 
     change, trusted = run(plan)
     if local is not None and authority is not None and not opts.dry_run:

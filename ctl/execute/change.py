@@ -31,7 +31,7 @@ from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_o
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.old_files import require_spare_files
 from ctl.execute.lock import locked, require_unlocked
-from ctl.execute.only_copy import require_other_copies
+from ctl.execute.only_copy import require_other_copies, require_other_libraries
 from ctl.execute.settings import current_settings
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
@@ -390,13 +390,14 @@ class ChangeRunner:
             await self._stage(group, backward=False)
 
     async def backward(self) -> None:
-        steps = self._change.steps
-        begun = [(number, steps[number]) for number in sorted(self._begun, reverse=True)]
+        begun = [(number, self._change.steps[number]) for number in sorted(self._begun, reverse=True)]
         begun = [(number, step) for number, step in begun if undo_of(step) is not None]
         await self._check_capacity([step for _, step in begun if isinstance(step, Move)], backward=True)
         await self._expect(begun, backward=True)
         for group in _stages(begun):
             await self._stage(group, backward=True)
+        for target in sorted({step.target for _, step in begun if isinstance(step, Move)}):
+            await steps.restore_empty_primary(self._context, target)
 
     async def _check_capacity(self, left: Sequence[Step], *, backward: bool) -> None:
         """Raises PlanError if a node has no capacity now for what these steps would still give it."""
@@ -448,6 +449,9 @@ class ChangeRunner:
         started = self._begin([each.number for each in moves], title)
         if backward:
             await steps.restore_roles(self._context, {each.move.source for each in moves})
+            snapshot = await self._context.look()
+            back = movers.remaining(snapshot, [each.move for each in moves])
+            await require_other_libraries(self._context.fleet, snapshot, back)
         await movers.run(moves, self._journal.slots, self._journal.done)
         self._on_event(StageDone(title, _ms_since(started)))
 

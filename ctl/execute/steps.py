@@ -29,7 +29,7 @@ from ctl.execute.users import give_users, rewrite_config, save, shared_users, ta
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there
-from ctl.plan.certificates import AUTHORITY, is_for_servers_only, verifies_peers
+from ctl.plan.certificates import AUTHORITY, has_separate_client, is_for_servers_only, verifies_peers
 from ctl.plan.change import (
     Attach,
     Configure,
@@ -259,6 +259,29 @@ async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:
                 await _set_voters(context, step)
 
 
+async def restore_empty_primary(context: ChangeContext, node: str) -> None:
+    """Like `restore_roles`, for a target that had no slots, and has just given back all that it got.
+
+    Its shard is copying the receiver, and a node refuses commands while it loads. So this waits for the sync.
+    """
+    seat = context.roster.seat(node)
+    if seat is None or seat.slots:
+        return
+    shard, deadline_s = context.roster.shard_of(node), trio.current_time() + context.timeout_s
+    while True:
+        snapshot = await context.look()
+        members = [m for m in snapshot.members if m.node_id in shard]
+        members = [m for m in members if m.reachable or m.reason.startswith("LOADING")]
+        if snapshot.member(node) not in members or any(m.reachable and m.is_primary for m in members):
+            return
+        behind = [m.name for m in members if m.link_state != "up" or m.line.primary_id in shard]
+        if not behind or trio.current_time() > deadline_s:
+            break
+        context.say(f"{listed(behind, 'is')} still synchronising")
+        await pause_after(snapshot.views)
+    await restore_roles(context, [node])
+
+
 async def _copy_functions(context: ChangeContext, members: list[NodeView], newcomer: NodeView) -> None:
     """Loads the function libraries that are identical on all `members` into the new node, since clients
     will call them there once it has slots.
@@ -476,7 +499,7 @@ async def _try_certificate(context: ChangeContext, step: Configure, changed: lis
         ) from error
     if AUTHORITY not in step.values and len(context.roster.seats) > 1 and is_for_servers_only(certificate):
         settings = await readable_settings(context.deployment.fleet_of(address), address, "tls-*")
-        if verifies_peers(settings):
+        if verifies_peers(settings) and not has_separate_client(settings):
             await _set_back(context, step, changed)
             raise RevertedError(
                 "the new certificate is not valid for clients, so the nodes would refuse each other",

@@ -78,17 +78,17 @@ def tls_server(certificate: str, key: str) -> ssl.SSLContext:
     return context
 
 
-def check_certificate(certificate: str, key: str, authorities: str, host: str) -> None:
+def check_certificate(certificate: str, key: str, authorities: str, host: str, *, as_client: bool) -> None:
     """Raises UsageError for a certificate that nodes would refuse from each other, or that is not for `host`.
 
-    Both sides of a connection are tried, in memory.
+    A connection is tried in memory. With `as_client`, both sides present the certificate.
     """
     server, client = tls_server(certificate, key), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         for context in (server, client):
             _look_at(authorities)
             context.load_verify_locations(authorities)
-        server.verify_mode = ssl.CERT_REQUIRED
+        server.verify_mode = ssl.CERT_REQUIRED if as_client else ssl.CERT_NONE
         client.load_cert_chain(certificate, key, password=lambda: "")
         there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
         sides = [

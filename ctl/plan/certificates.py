@@ -50,7 +50,8 @@ def plan_certificates(
         first = "To turn TLS on, restart nodes with tls-port, tls-cert-file and tls-key-file."
         raise PlanError(f"{listed(plain, 'has')} no certificate", first)
     certificates = dict(zip(PAIR, pair, strict=True))
-    if any(settings.get(OWN_PAIR[0]) for settings in current.values()):
+    keeps_client = authority is None and any(map(has_separate_client, current.values()))
+    if not keeps_client and any(settings.get(OWN_PAIR[0]) for settings in current.values()):
         certificates |= dict(zip(OWN_PAIR, pair, strict=True))
     if authority is None:
         return _configure(snapshot, current, certificates)
@@ -74,6 +75,23 @@ def plan_certificates(
         *_configure(snapshot, current, certificates),
         *((last,) if shown else ()),
         *_configure(snapshot, between, {AUTHORITY: authority}),
+    )
+
+
+def has_separate_client(settings: Mapping[str, str]) -> bool:
+    """Whether a node connects to others with another certificate than it serves with."""
+    return settings.get(OWN_PAIR[0], "") not in ("", settings.get(PAIR[0]))
+
+
+def certificate_risks(current: Settings, authority: str | None) -> tuple[str, ...]:
+    if not any(map(has_separate_client, current.values())):
+        return ()
+    names = " and ".join(OWN_PAIR)
+    if authority is None:
+        return (f"The nodes keep their client certificate. To renew it, set {names}.",)
+    return (
+        "The new certificate also replaces the nodes' client certificate, which the new CA may not verify. "
+        f"For a separate one, set {names} afterwards.",
     )
 
 

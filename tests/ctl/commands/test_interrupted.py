@@ -10,6 +10,7 @@ import pytest
 from ctl.commands.apply import read_plan
 from ctl.execute.journal import Journal, journals_of
 from gossip.slots import key_slot
+from programs import program
 from small_clusters import Create, half_move, send
 from waiting import wait_until
 
@@ -136,3 +137,20 @@ def test_a_node_that_has_joined_since_the_plan_gets_its_settings_too(ctl: Any, c
     killed(ctl, "set-config maxmemory-samples 7", "begin 0", after="add-node --replica")
     ctl("resume")
     assert send(port + 1, "CONFIG GET maxmemory-samples") == ["maxmemory-samples", "7"]
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_a_rollback_leaves_an_empty_primary_as_it_was(ctl: Any, create: Create, server: str) -> None:
+    port = create(1, 0, "--server", server if server == "shoal" else program(server))
+    ctl("add-node", "--yes")
+    ctl("add-node", "--replica-of", str(port + 1), "--yes")
+    line = f"reshard --from {port} --to {port + 1} --slot {SLOT}"
+    killed(ctl, line, "begin 0", after=line)
+    library = "#!lua name=one\nredis.register_function('f', function() return 1 end)"
+    ctl("call", f"--node={port + 1}", "FUNCTION", "LOAD", library)
+    assert "function library one" in ctl("rollback", "--yes", status=1)
+    ctl("call", f"--node={port}", "FUNCTION", "LOAD", library)
+    ctl("rollback", "--yes")
+    assert send(port, "GET a") == "kept"
+    assert (send(port + 1, "INFO")["role"], send(port + 1, "DBSIZE")) == ("master", 0)
+    wait_until(lambda: follows(port + 2, port + 1), "it has its replica again")

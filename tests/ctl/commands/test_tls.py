@@ -227,3 +227,32 @@ def test_remote_nodes_keep_no_certificate_that_their_peers_would_refuse(
     pair = f"--new-cert={new}", f"--new-key={new}"
     ctl("rotate-certificates", f"--addr={port}", *tls, *pair, "--yes", status=status)
     assert (new if status else old).name not in ctl("call", "CONFIG", "GET", "tls-cert-file")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_local", [True, False])
+def test_a_separate_client_certificate_stays(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, is_local: bool
+) -> None:
+    import trustme  # slow to import
+
+    port, authority = free_run(2), trustme.CA()
+    ca, own, old, new = (tmp_path / f"{name}.pem" for name in ("ca", "own", "old", "new"))
+    authority.cert_pem.write_to_path(ca)
+    for path in (own, old):
+        authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(path)
+    _write_server_only(authority, new)
+    tls = ("--tls", f"--cacert={ca}", f"--cert={own}", f"--key={own}")
+    ctl("create", "--nodes=2", "--replicas=0", f"--base-port={port}", *tls)
+    for prefix, path in (("tls-client", own), ("tls", old)):
+        ctl("call", "CONFIG", "SET", f"{prefix}-cert-file", str(path), f"{prefix}-key-file", str(path))
+    rotate = ("rotate-certificates", *(() if is_local else (f"--addr={port}", *tls)), "--yes")
+    for path in (old, new):
+        pair = f"--new-cert={path}", f"--new-key={path}"
+        said = ctl(*rotate, *pair)
+        assert path.name not in ctl("call", "CONFIG", "GET", "tls-client-*")
+        assert "tls-client-cert-file" in said
+    with_ca = f"--new-cert={old}", f"--new-key={old}", f"--new-cacert={ca}", f"--both={ca}"
+    assert "also replaces" in ctl(*rotate, *with_ca, "--dry-run")
+    ctl("stop")
+    ctl("start")
