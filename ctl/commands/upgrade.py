@@ -26,6 +26,7 @@ from ctl.plan.rolling import (
     check_mixed_versions,
     plan_upgrade,
     upgrade_steps,
+    without_replica,
 )
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
@@ -34,6 +35,10 @@ from node.base.version import SHOAL_VERSION
 FORGOTTEN = (
     "Settings made with CONFIG SET are lost unless they are in the nodes' files. "
     "`ctl cluster call CONFIG REWRITE` saves them first."
+)
+MAY_EVICT = (
+    "A node without a replica may evict keys as it starts, if its file has a lower maxmemory or another "
+    "maxmemory-policy than it runs with. Check the files first."
 )
 LOST_INDEXES = (
     "Redis and Valkey nodes get no search indexes from Shoal. If they replace all Shoal nodes, the keys stay "
@@ -85,6 +90,7 @@ def command(
         count = len(upgrade.members)
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
         risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
+        risks += (MAY_EVICT,) if without_replica(snapshot, upgrade.members) and not chosen else ()
         risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
         has_shoal = any(member.server.startswith("shoal ") for member in upgrade.members)
         if has_shoal and chosen and not program.name.startswith("shoal "):

@@ -113,7 +113,7 @@ async def prevent_evictions(fleet: Fleet, node: Address, former: FormerSettings)
 def require_same_data(
     view: NodeView, former: FormerSettings, now: Mapping[str, str], *, was_limited: bool
 ) -> None:
-    """Raises CtlError if its new settings may have cost a shard's only node data, or may cost the next one.
+    """Raises CtlError if its restart may have cost a shard's only node data, or may cost the next one.
 
     It `was_limited` if `prevent_evictions` has stepped in.
     """
@@ -132,6 +132,13 @@ def require_same_data(
         )
     if was_limited:
         raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
+    kept, before = _lasting_keys(view.info), _lasting_keys(former.info)
+    if 2 * kept < before - 1:
+        raise CtlError(
+            f"{view.address} restarted with {kept:,} of its {before:,} keys without a TTL, and may lack data",
+            "Unless clients have deleted them, restore them, and make the command keep the data files. "
+            "Then resume.",
+        )
 
 
 def _has_lost_keys(info: Mapping[str, str], former: Mapping[str, str]) -> bool:

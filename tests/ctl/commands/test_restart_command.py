@@ -82,3 +82,14 @@ def test_another_directory_must_have_the_data(
         (tmp_path / name).symlink_to(ctl.directory / str(port) / name)
     said = upgrade(f"--dir {tmp_path}", status=int(not has_data))
     assert ("may lack data" in said) != has_data
+
+
+def test_the_plan_warns_of_a_lower_limit_in_the_file(ctl: Any, upgrade: Upgrade, port: int) -> None:
+    send(port, "CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru", "CONFIG REWRITE")
+    assert "may evict keys" not in ctl("upgrade", "--allow-outage", "--dry-run")
+    assert "may evict keys" in upgrade("", status=0)
+
+
+def test_a_command_that_loses_the_data_file_stops_the_upgrade(ctl: Any, upgrade: Upgrade, port: int) -> None:
+    send(port, "SET b kept", "SET c kept")
+    assert "0 of its 3 keys" in upgrade(f"$(rm {ctl.directory}/{port}/dump.rdb)")
