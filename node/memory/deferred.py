@@ -6,6 +6,7 @@ can, and a lower one counts all of it at once.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol
 
 from node.base.free_memory import can_allocate
@@ -21,6 +22,8 @@ class IndexProgress(Protocol):
 
     def is_indexing(self) -> bool: ...
     def live_bytes(self) -> int: ...
+    def vacant_bytes(self) -> int: ...
+    def scanned_bytes(self) -> int: ...
 
 
 class DeferredUses:
@@ -60,24 +63,41 @@ class DeferredEntries:
     """What search indexes take beyond the limit for keys that were loaded or imported.
 
     They can need more than on the original node, which may have skipped those keys, shared their words with
-    other keys, or taken some of their entries for dead.
+    other keys, or taken some of their entries for dead. Other data cannot use this allowance: it leaves out
+    what is written during the scan, and shrinks with the indexes.
+
+    `data_bytes` is the allocators' total, less the memory that does not count for other reasons.
     """
 
-    def __init__(self, indexes: IndexProgress) -> None:
+    def __init__(self, indexes: IndexProgress, data_bytes: Callable[[], int]) -> None:
         self._indexes = indexes
-        self.size_bytes = 0
+        self._data_bytes = data_bytes
         self.is_growing = False
+        self.size_bytes = self._granted_bytes = self._unexplained_bytes = self._initial_bytes = 0
         self._old_bytes: int | None = None
+
+    def shrink(self) -> None:
+        """Follows the size of the indexes. That is an estimate, which a purge may raise again."""
+        self.size_bytes = min(self._granted_bytes, self._entry_bytes() + self._unexplained_bytes)
+        if not self.size_bytes:
+            self._granted_bytes = 0
+
+    def _entry_bytes(self) -> int:
+        return max(self._indexes.live_bytes() - self._indexes.vacant_bytes(), 0)
+
+    def _other_bytes(self) -> int:
+        return self._data_bytes() - self._indexes.scanned_bytes()
 
     def begin(self, old_bytes: int | None) -> None:
         """`old_bytes` of the indexes are for other keys. None means that the keys alone do not fit."""
         if not self.is_growing:
             self._old_bytes = None if old_bytes is None else old_bytes - self.size_bytes
-        self.is_growing = True
+        self.is_growing, self._initial_bytes = True, self._other_bytes()
 
     def grow(self, over_bytes: int, error_bytes: int) -> None:
         """Defers an excess as far as new entries explain it. Their size may be off by `error_bytes`."""
         self.is_growing = self._indexes.is_indexing()
+        over_bytes -= max(self._other_bytes() - self._initial_bytes, 0)
         if over_bytes <= 0:
             return
         live_bytes = max(self._indexes.live_bytes(), 0)
@@ -85,12 +105,15 @@ class DeferredEntries:
         if self._old_bytes is not None and can_allocate(_SPARE_BYTES):
             most_bytes += max(live_bytes - max(self._old_bytes, 0), 0)
         self.size_bytes = max(self.size_bytes, min(self.size_bytes + over_bytes, most_bytes))
+        self._granted_bytes = self.size_bytes
+        self._unexplained_bytes = max(self._granted_bytes - self._entry_bytes(), 0)
 
     def count(self, size_bytes: int) -> int:
         """Returns the part of `size_bytes` that is left over."""
-        counted_bytes = min(max(size_bytes, 0), self.size_bytes)
-        self.size_bytes -= counted_bytes
+        counted_bytes = min(max(size_bytes, 0), self._granted_bytes)
+        self._granted_bytes -= counted_bytes
+        self.size_bytes = min(self.size_bytes, self._granted_bytes)
         return size_bytes - counted_bytes
 
     def count_all(self) -> None:
-        self.size_bytes, self.is_growing = 0, False
+        self.size_bytes, self._granted_bytes, self.is_growing = 0, 0, False

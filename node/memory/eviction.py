@@ -76,7 +76,7 @@ from node.engine.keyspace.eviction import KeyEvictor
 from node.memory.compression import Compression
 from node.memory.deferred import USE_BYTES, DeferredEntries, DeferredUses, IndexProgress
 from node.observe.access import AccessRecorder
-from node.observe.info import Derived, If, Of, Sources
+from node.observe.info import Derived, Fields, If, Of, Sources
 from node.observe.memory import MemoryWatch
 from node.persistence.snapshot import Snapshots
 from node.replication.service import Replication
@@ -115,7 +115,6 @@ class Indexes(IndexProgress, Protocol):
     """The search indexes: see `node.search.service`."""
 
     def dead_bytes(self) -> int: ...
-    def vacant_bytes(self) -> int: ...
     def purge_some(self) -> bool: ...
     def dropped_bytes(self) -> int: ...
     def free_dropped(self) -> bool: ...
@@ -145,7 +144,7 @@ class Eviction:
         self._log = context.log
         self._stats = context.stats
         self._uses = DeferredUses(context.changes)
-        self._entries = DeferredEntries(indexes)
+        self._entries = DeferredEntries(indexes, self._data_bytes)
         self._server_state = context.server_state
         self._lazyfree = lazyfree
         self._watch = watch
@@ -256,9 +255,15 @@ class Eviction:
         """The part of `not_counted_bytes` that is not about to be sent. A read may last for minutes."""
         backlog_bytes = self._replication.backlog_reserve.not_counted_bytes()
         index_bytes = min(self._indexes.dead_bytes(), int(DEAD_SHARE * self._limit_bytes))
-        index_bytes += min(self._indexes.vacant_bytes(), int(VACANT_SHARE * self._limit_bytes))
-        index_bytes += self._entries.size_bytes
+        index_bytes += self._vacant_bytes() + self._entries.size_bytes
         return self._queries.charged_bytes + self._uses.size_bytes() + backlog_bytes + index_bytes
+
+    def _data_bytes(self) -> int:
+        """See `DeferredEntries`. Vacant room is left in, since scans fill it."""
+        return counted_bytes() - self.not_counted_bytes() + self._entries.size_bytes + self._vacant_bytes()
+
+    def _vacant_bytes(self) -> int:
+        return min(self._indexes.vacant_bytes(), int(VACANT_SHARE * self._limit_bytes))
 
     def _counted_dead_bytes(self) -> int:
         return max(self._indexes.dead_bytes() - int(DEAD_SHARE * self._limit_bytes), 0)
@@ -280,7 +285,7 @@ class Eviction:
         """
         if self._migrations is None or not (size_bytes := self._migrations.target.reserved_bytes()):
             return 0
-        reused_bytes = max(self._indexes.vacant_bytes() - int(VACANT_SHARE * self._limit_bytes), 0)
+        reused_bytes = self._indexes.vacant_bytes() - self._vacant_bytes()
         allowance_bytes = int(DEAD_SHARE * self._limit_bytes) - self._entries.size_bytes
         return max(size_bytes - reused_bytes - allowance_bytes, 0)
 
@@ -340,6 +345,8 @@ class Eviction:
             self._defer_entries()
         elif self._entries.size_bytes and self._has_room_for_entries():
             self._entries.count_all()
+        elif self._entries.size_bytes:
+            self._entries.shrink()
         if self._compaction is not None and self.is_allowed():
             if next(self._compaction, False):
                 self._go_on_soon()
@@ -564,6 +571,15 @@ class Eviction:
     def info_memory(self) -> Sources:
         """Fields of INFO memory."""
         return {"mem_not_counted_for_evict": self._harmless_bytes}
+
+    def info_protection(self) -> Fields:
+        """Fields of INFO memory, while databases are protected."""
+        if not (protected := self._config[directives.MAXMEMORY_PROTECTED_DATABASES]):
+            return ()
+        return (
+            ("maxmemory_protected_databases", " ".join(f"db{number}" for number in sorted(protected))),
+            ("maxmemory_unprotected_policy", self._config[directives.MAXMEMORY_POLICY]),
+        )
 
     def _harmless_bytes(self) -> int:
         """All memory that evicts nothing."""

@@ -249,6 +249,9 @@ class Search:
     def live_bytes(self) -> int:
         return self._memory_bytes() - self.dead_bytes()
 
+    def scanned_bytes(self) -> int:
+        return Index.scanned_bytes
+
     def vocabulary_bytes(self) -> int:
         return sum(index.vocabulary_bytes() for index in self.indexes.values())
 

@@ -103,3 +103,26 @@ def test_an_atomic_move_evicts_nothing() -> None:
         fill_unindexed(source)
         cluster.reshard([cluster.slot_of("b")], to=target)
         assert_complete(target)
+
+
+def test_other_keys_cannot_take_the_room_of_deleted_entries(restarted: Node) -> None:
+    restarted.call("CONFIG", "SET", "maxmemory-policy", "noeviction")
+    restarted.call("DEL", *restarted.call("KEYS", "*")[: COUNT // 2])
+    wait_until(lambda: (now := info(restarted))["mem_not_counted_for_evict"] < now["used_memory"] - 500_000)
+    with Redis(port=restarted.port, socket_timeout=60) as client, pytest.raises(OutOfMemoryError):
+        client.set("long", bytes(LIMIT_BYTES))
+
+
+def test_what_is_written_during_the_scan_counts() -> None:
+    with Node() as node, Redis(port=node.port, socket_timeout=60) as client:
+        node.call("EVAL", FILL_WITH_RARE_WORDS, 1, "{b}", 4 * COUNT)
+        node.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        node.call(*COUNT_ALL)
+        limit_bytes = info(node)["used_memory"]
+        client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-lru")
+        client.config_rewrite()
+        client.save()
+        node.restart()
+        node.call("SETRANGE", "long", limit_bytes // 2, "x")
+        node.call(*COUNT_ALL)
+        wait_until(lambda: info(node)["evicted_keys"])

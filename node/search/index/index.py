@@ -12,13 +12,14 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from time import monotonic_ns
-from typing import IO
+from typing import IO, ClassVar
 
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.steps import Steps, at_once
 from node.dataset.database import Database
+from node.engine.core.memory import counted_bytes
 from node.fanout.query import REPORTED, KeyScope
 from node.search.budget import Budget
 from node.search.index.documents import Documents, View
@@ -53,6 +54,8 @@ _ALL_SLOTS = b"\1" * SLOT_COUNT
 
 class Index:
     """A search index on one node, with its structures by field name. All TEXT fields share `words`."""
+
+    scanned_bytes: ClassVar[int] = 0  # what the scans of all indexes have added to `counted_bytes`
 
     def __init__(self, schema: Schema, database: Database, clock: Clock) -> None:
         self.schema = schema
@@ -354,8 +357,10 @@ class Index:
         if self.is_dropped:
             raise CommandError(b"The index was dropped while the query was waiting for it")
         self._scan = self._scan or self._scan_all()
+        before_bytes = counted_bytes()
         if next(self._scan, True):
             self._scan = None
+        Index.scanned_bytes += counted_bytes() - before_bytes
 
     def _scan_all(self) -> Steps[None]:
         while self._unscanned:
