@@ -11,6 +11,7 @@ Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sized
 from dataclasses import dataclass, field
@@ -569,9 +570,21 @@ def parse_cluster_nodes(text: str) -> tuple[NodeLine, ...]:
 
 
 def parse_info(text: str) -> dict[str, str]:
-    """Fields of INFO or CLUSTER INFO; section headings and blank lines are dropped."""
+    """Fields of INFO or CLUSTER INFO; section headings and blank lines are dropped.
+
+    `maxmemory_policy` is that of the node, even if the connection's database is protected from it.
+    """
     parts = [line.partition(":") for line in text.splitlines()]
-    return {name: value for name, colon, value in parts if colon}
+    info = {name: value for name, colon, value in parts if colon}
+    if policy := info.get("maxmemory_unprotected_policy"):
+        info["maxmemory_policy"] = policy
+    return info
+
+
+def lasting_keys(info: Mapping[str, str]) -> int:
+    """The number of keys without a TTL."""
+    counts = (re.match(r"keys=(\d+),expires=(\d+)", text) for text in info.values())
+    return sum(int(each[1]) - int(each[2]) for each in counts if each)
 
 
 def keys_by_database(info: Mapping[str, str]) -> dict[int, int]:

@@ -6,7 +6,6 @@ only in memory. The functions return notes, and raise CtlError.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
@@ -25,7 +24,7 @@ from ctl.plan.capacity import Capacity
 from ctl.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
 from ctl.plan.rolling import FormerSettings, FormerUsers
 from ctl.plan.users import Users, shared
-from ctl.snapshot import Address, Member, NodeView, keys_by_database, server_name
+from ctl.snapshot import Address, Member, NodeView, keys_by_database, lasting_keys, server_name
 from ctl.text import quoted
 from node.resp.client import LinkError, ReplyError
 
@@ -144,13 +143,7 @@ def require_same_data(
 def _has_lost_keys(info: Mapping[str, str], former: Mapping[str, str]) -> bool:
     """Keys with a TTL may have expired meanwhile, but hardly most of them. One may be ctl's lock."""
     now, before = (sum(keys_by_database(each).values()) for each in (info, former))
-    return _lasting_keys(info) < _lasting_keys(former) or 2 * now < before - 1
-
-
-def _lasting_keys(info: Mapping[str, str]) -> int:
-    """The number of keys without a TTL."""
-    counts = (re.match(r"keys=(\d+),expires=(\d+)", text) for text in info.values())
-    return sum(int(each[1]) - int(each[2]) for each in counts if each)
+    return lasting_keys(info) < lasting_keys(former) or 2 * now < before - 1
 
 
 async def _restore_settings(fleet: Fleet, node: Address, before: Mapping[str, str]) -> list[str]:

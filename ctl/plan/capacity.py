@@ -15,11 +15,21 @@ from ctl.plan.change import Move
 from ctl.plan.engines import is_since
 from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
+from ctl.snapshot import (
+    Address,
+    ClusterSnapshot,
+    Member,
+    NodeView,
+    keys_by_database,
+    lasting_keys,
+    server_name,
+)
 from node.base.size_limits import EXEMPT_BACKLOG_BYTES
 
 EXEMPTS_BACKLOG = ("shoal", (0, 11))
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
+NEARLY_FULL = 0.9  # of the limit
+COPY_GROWTH, COPY_EXTRA_BYTES = 1.25, 2 << 20  # what a replica with its primary's encodings may use
 REMEDY = (
     "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "
     "and the node evicts keys to make room. It evicts none for a moving slot with an unsharded database: "
@@ -41,6 +51,7 @@ class Capacity:
     compresses: bool = False
     saved_bytes: int = 0  # by compression
     is_compressing: bool = False
+    protected: frozenset[int] = frozenset()  # databases
 
     @classmethod
     def of(cls, address: Address, info: Mapping[str, str]) -> Capacity:
@@ -60,6 +71,7 @@ class Capacity:
             bool(number("compression_enabled")),
             number("compression_saved_bytes"),
             bool(number("compression_running")),
+            frozenset(int(name[2:]) for name in info.get("maxmemory_protected_databases", "").split()),
         )
 
     def size_on(self, other: Capacity, data_bytes: int) -> int:
@@ -105,12 +117,31 @@ def eviction_risk(replica: Member, primary: Member) -> str:
     if replica.view is None or primary.view is None or not primary.view.key_count:
         return ""
     own, theirs = (Capacity.of(view.address, view.info) for view in (replica.view, primary.view))
-    is_alike = theirs.evicts and theirs.limit_bytes <= own.limit_bytes
-    if not own.evicts or is_alike or own.used_bytes <= own.limit_bytes:
+    if exposed := _lost_protection(primary.view, own):
+        return exposed
+    is_wider = own.policy.startswith("allkeys") and not theirs.policy.startswith("allkeys")
+    if not theirs.evicts or (is_wider and lasting_keys(primary.view.info)):
+        room_bytes = NEARLY_FULL * own.limit_bytes
+    elif theirs.limit_bytes <= own.limit_bytes:  # a full cache hovers around its limit
+        room_bytes = max(own.limit_bytes, COPY_GROWTH * theirs.used_bytes + COPY_EXTRA_BYTES)
+    else:
+        room_bytes = own.limit_bytes
+    if not own.evicts or own.used_bytes <= room_bytes:
         return ""
     return (
         f"{replica.name} would evict keys that its primary keeps: they need {size(own.used_bytes)}, "
         f"and its maxmemory is {size(own.limit_bytes)} ({own.policy})"
+    )
+
+
+def _lost_protection(source: NodeView, target: Capacity) -> str:
+    """A message if the target may evict from a database that the source protects, and has keys in."""
+    protected = Capacity.of(source.address, source.info).protected.intersection(keys_by_database(source.info))
+    if not target.evicts or protected <= target.protected:
+        return ""
+    return (
+        f"{target.address} would evict keys of database {min(protected - target.protected)}: "
+        f"it needs the maxmemory-protected-databases of {source.address}"
     )
 
 
@@ -125,6 +156,9 @@ def shortages(
         for capacity in limited_nodes(snapshot, target):
             if shortage := capacity.shortage(sum(_size_on(snapshot, capacity, move) for move in some)):
                 yield shortage
+            for source in map(snapshot.member, sorted({move.source for move in some})):
+                if source and source.view and (exposed := _lost_protection(source.view, capacity)):
+                    yield exposed
     for view, primary in replicas:
         member = snapshot.member(primary)
         if member is None or member.view is None:

@@ -119,7 +119,9 @@ def require_complete(snapshot: ClusterSnapshot, replica: str) -> None:
 def require_fit(replica: Member, primary: Member) -> None:
     """Raises PlanError if the replica, once promoted, would evict keys or deny that they exist."""
     if risk := eviction_risk(replica, primary):
-        raise PlanError(risk, "Give both the same maxmemory and policy first: `ctl cluster set-config`.")
+        raise PlanError(
+            risk, "Give both the same memory settings, or raise maxmemory: `ctl cluster set-config`."
+        )
     has_redis = any(each.server.startswith("redis") for each in (replica, primary))
     if has_redis and (primary.line.migrating or primary.line.importing):
         raise PlanError(

@@ -63,3 +63,41 @@ def test_doctor_recommends_protecting_a_queue(ctl: Any, free_run, free_port) -> 
     (action,) = advice()
     ctl(*shlex.split(action)[2:], "--yes")
     assert not advice()
+
+
+def test_no_node_gets_keys_that_only_it_would_evict(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
+    ctl("set-config", "maxmemory", "12mb", "maxmemory-policy", "allkeys-lru", "--yes")
+    primary, replica = Redis(port=port), Redis(port=port + 1)
+
+    def refusal() -> str:
+        assert primary.wait(1, 60_000) == 1
+        return ctl("failover", str(port), status=1)
+
+    primary.config_set("list-compress-depth", 1)
+    for _ in range(20):
+        primary.rpush("list", *[bytes(1000)] * 1000)
+    assert "would evict keys" in refusal()
+    primary.flushall()
+
+    primary.config_set("maxmemory-policy", "volatile-lru")
+    primary.set("job", 1)
+    for key in range(150):
+        primary.set(key, bytes(100_000), ex=3600)
+    assert "would evict keys" in refusal()
+
+    primary.config_set("maxmemory-policy", "allkeys-lru", "maxmemory-protected-databases", "0")
+    assert "would evict keys of database 0" in refusal()
+    replica.config_set("maxmemory-protected-databases", "0")
+    assert "evict keys at once" in ctl("set-config", "maxmemory", "5mb", "--dry-run")
+    ctl("failover", str(port))
+
+
+def test_protected_keys_move_only_to_a_node_that_protects_them(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port := free_run(2)))
+    ctl("set-config", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru", "--yes")
+    Redis(port=port).config_set("maxmemory-protected-databases", "0")
+    Redis(port=port).set("{b}job", 1)
+    assert "would evict keys of database 0" in ctl("remove-node", str(port), "--yes", status=1)
+    ctl("set-config", "maxmemory-protected-databases", "0", "--yes")
+    ctl("remove-node", str(port), "--yes")
