@@ -521,12 +521,13 @@ def test_one_request_pops_from_many_compressed_lists_during_a_snapshot(ready_nod
     assert (client.call("DBSIZE"), client.call("LRANGE", 1000, 0, -1)) == (1001, pages)
 
 
-def test_migrate_needs_memory_for_the_plain_size_of_a_list(ready_node):
+def test_moves_need_memory_for_the_plain_size_of_a_list(ready_node):
     source, target = ready_node("--save", "", "--list-compress-depth", "1"), ready_node("--save", "")
     client = source.connect()
     client.call("EVAL", "for i = 1, 10000 do redis.call('RPUSH', 'list', ARGV[1]) end", 0, bytes(8000))
     _limit(source.process.pid, 40 * MB)
     assert _error(client.call("MIGRATE", "127.0.0.1", target.port, "list", 0, 60_000)).startswith("OOM")
+    assert _error(client.call(*["LMOVEM", "list", "other", "RIGHT", "LEFT", "COUNT", "9000", "BULK"])).startswith("OOM")
     assert client.call("LLEN", "list") == 10_000
 
 

@@ -12,11 +12,12 @@ from libc.stdint cimport INT32_MAX, int64_t
 from node.engine.command cimport engine_handler
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.memory cimport allocate, free
-from node.engine.core.values cimport big_bytes
+from node.engine.core.records cimport is_big
+from node.engine.lists.chunks cimport span_bytes
 from node.engine.lists.common cimport create_list, drop_if_empty, find_list
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport (
-    Cursor, drop_ends, item_before, list_length, next_item, open_cursor, push_items, shrink,
+    Cursor, big_list, drop_ends, item_before, list_length, next_item, open_cursor, push_items, shrink,
 )
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.popping cimport Wanted, read_wanted
@@ -356,8 +357,10 @@ cdef int lmovem(Request request) noexcept nogil:
     if count > INT32_MAX - 2:
         return request.reply_error(b"ERR count is too large for one command")
     cdef size_t copies = 1 + (PROPAGATED_COPIES if request.is_followed else 0)
-    if count > 1 and not request.has_memory(copies * (big_bytes(source.record) // length + sizeof(Item)) * count):
-        return 0
+    cdef int64_t start = 0 if block.from_left else length - count
+    if count > 1 and is_big(source.record):
+        if not request.has_memory(copies * (span_bytes(big_list(source.record), start, start + count) + sizeof(Item) * count)):
+            return 0
     block.count, block.keeps_order = <int> count, is_bulk or block.from_left != block.to_left
     if found == MISSING:
         create_list(request, &target)
