@@ -142,9 +142,10 @@ async def _repair(
 ) -> tuple[Inspection, Diagnosis]:
     """Runs the repairs. Returns the cluster's state afterwards, and what is still wrong."""
     async with where.fleet() as fleet:
-        await carry_out(
-            diagnosis.change, fleet, where.credentials, where.seeds, on_event, timeout_s=timeout_s
+        to = ChangeTarget(
+            where.seeds, where.credentials, where.local, timeout_s, ignore_maxmemory=wishes.ignore_maxmemory
         )
+        await carry_out(to, diagnosis.change, fleet, on_event)
         looked = await stable_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
         wishes = replace(wishes, forget=(), has_run=True)
         return looked, await diagnose(fleet, looked, wishes)

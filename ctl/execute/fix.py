@@ -140,22 +140,17 @@ def _with_size(snapshot: ClusterSnapshot, move: Move) -> Move:
     return replace(move, size_bytes=mean_bytes * (move.keys or 0))
 
 
-async def carry_out(
-    change: Change,
-    fleet: Fleet,
-    credentials: Credentials,
-    seeds: tuple[Address, ...],
-    on_event: OnEvent,
-    *,
-    timeout_s: float,
-) -> None:
+async def carry_out(where: ChangeTarget, change: Change, fleet: Fleet, on_event: OnEvent) -> None:
     """Runs the repairs in order. Raises CtlError; the repairs completed until then remain valid."""
 
     def say(missing: str) -> None:
         on_event(Waiting(missing))
 
-    async with _lock_if_possible(fleet, credentials, seeds, on_event, say) as check_lock:
-        context = ChangeContext(Deployment(fleet), seeds, change.roster, None, timeout_s, check_lock, say)
+    async with _lock_if_possible(fleet, where.credentials, where.seeds, on_event, say) as check_lock:
+        context = ChangeContext(
+            Deployment(fleet), where.seeds, change.roster, None, where.timeout_s, check_lock, say
+        )
+        context.ignore_maxmemory = where.ignore_maxmemory
         context.note = lambda text: on_event(Note(text))
         for step in change.steps:
             await trio.lowlevel.checkpoint()
@@ -176,7 +171,7 @@ async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) 
         looked = await _with_hidden(fleet, await inspect(fleet, where.seeds))
         for problem in (await _harmful(fleet, looked, change, where.ignore_maxmemory)).values():
             raise PlanError(problem.text, problem.action)
-        await carry_out(change, fleet, where.credentials, where.seeds, on_event, timeout_s=where.timeout_s)
+        await carry_out(where, change, fleet, on_event)
         looked = await stable_inspection(fleet, where.seeds, patience_s=AFTERWARDS_S)
         after = await diagnose(fleet, looked, FixOptions(has_run=True))
     if after.left or after.change.steps:

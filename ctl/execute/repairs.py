@@ -27,6 +27,7 @@ from ctl.execute.duplicate_keys import asking, compare, keys_of
 from ctl.execute.gather import refused
 from ctl.execute.hidden_keys import count_hidden, find_hidden
 from ctl.execute.runner import run
+from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.estimate import count_keys_in
 from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
@@ -95,6 +96,7 @@ class Repairer:
     def __init__(self, context: ChangeContext) -> None:
         self._context = context
         self._fleet = context.fleet
+        self._room = None if context.ignore_maxmemory else EvictionWatch(context.fleet).room
         self._compared: set[DbKey] = set()
 
     async def bump(self, step: BumpEpoch) -> None:
@@ -164,6 +166,7 @@ class Repairer:
             primary_addresses(snapshot),
             self._context.credentials,
             check_lock=self._context.check_lock,
+            room=self._room,
         )
         waiting = SlotSet()
         for group in groups(slots):
@@ -303,13 +306,19 @@ class Repairer:
         self._context.check_lock()
         where = (route.reach.host, route.reach.port, "", db, MIGRATE_TIMEOUT_MS)
         args: Command = ("MIGRATE", *where, *options, *auth_args(self._context.credentials), "KEYS", *keys)
+        await self._require_no_evictions(route.target)
         try:
             await self._fleet.call(route.source, *args, timeout_s=CALL_TIMEOUT_S, db=db)
         except ReplyError as error:
             if "BUSYKEY" in error.text:
                 return False
             raise refused(route.source, f"to migrate to {route.reach}", error) from error
+        await self._require_no_evictions(route.target)
         return True
+
+    async def _require_no_evictions(self, node: Address) -> None:
+        if self._room is not None:
+            await self._room(node, 0)
 
     async def _close(self, snapshot: ClusterSnapshot, slots: SlotSet) -> None:
         for view in snapshot.views:

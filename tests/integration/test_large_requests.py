@@ -527,7 +527,7 @@ def test_moves_need_memory_for_the_plain_size_of_a_list(ready_node):
     client.call("EVAL", "for i = 1, 10000 do redis.call('RPUSH', 'list', ARGV[1]) end", 0, bytes(8000))
     _limit(source.process.pid, 40 * MB)
     assert _error(client.call("MIGRATE", "127.0.0.1", target.port, "list", 0, 60_000)).startswith("OOM")
-    assert _error(client.call(*["LMOVEM", "list", "other", "RIGHT", "LEFT", "COUNT", "9000", "BULK"])).startswith("OOM")
+    assert _error(client.call("LMOVEM", "list", "to", "RIGHT", "LEFT", "COUNT", 9000, "BULK")).startswith("OOM")
     assert client.call("LLEN", "list") == 10_000
 
 

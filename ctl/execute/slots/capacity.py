@@ -79,7 +79,7 @@ def _require_room(capacity: Capacity, commands: Sequence[Command]) -> None:
 
 
 class EvictionWatch:
-    """Stops a restore or an import before a node evicts keys for it.
+    """Stops a move, a restore or an import before a node evicts keys for it.
 
     The size of values in memory is not known beforehand, so a node that may evict is asked before each batch.
     """
@@ -102,6 +102,15 @@ class EvictionWatch:
                 commands = commands[: len(commands) // 2]
             _require_room(capacity, commands)
         return commands
+
+    async def room(self, node: Address, size_bytes: int) -> int | None:
+        """The node's free bytes; None if it does not evict. Raises CtlError as `check` does."""
+        if (capacity := await self._capacity_for(node, MARGIN_BYTES + size_bytes)) is None:
+            return None
+        capacity = replace(capacity, used_bytes=capacity.used_bytes + MARGIN_BYTES)
+        if shortage := capacity.shortage(size_bytes):
+            raise CtlError(shortage, REMEDY)
+        return capacity.limit_bytes - capacity.used_bytes
 
     async def _capacity_for(self, node: Address, size_bytes: int) -> Capacity | None:
         """Like `_capacity_of`, but waits while compression may yet make this much room."""

@@ -24,6 +24,7 @@ from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
+from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.estimate import count_keys
 from ctl.execute.slots.methods import MethodLock
 from ctl.execute.slots.slot_move import (
@@ -144,7 +145,12 @@ class MoverSelector:
         def mover_for(on_moved: Callable[[MovedKeys], None]) -> KeyMover:
             context = self._context
             return KeyMover(
-                context.fleet, primaries, context.credentials, on_moved, check_lock=context.check_lock
+                context.fleet,
+                primaries,
+                context.credentials,
+                on_moved,
+                check_lock=context.check_lock,
+                room=None if context.ignore_maxmemory else EvictionWatch(context.fleet).room,
             )
 
         mover = mover_for(self._meter.add)

@@ -18,17 +18,19 @@ Groups make it fast. Moved singly, each slot costs about ten round trips and a w
 nodes.conf; here the same command for all slots of a group goes in one pipeline. A redis-server blocks while
 it migrates, so its keys are measured first and sent in batches of bounded size. A Shoal node sends big values
 in slices, and MIGRATE blocks only its own connection, so its keys need no measuring and batches travel on
-several connections at once.
+several connections at once. Keys for a target that evicts are always measured, and must fit its room.
 
 Source: SETSLOT, MIGRATE, GETKEYSINSLOT; the cluster specification, "Live reconfiguration".
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import math
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 import trio
 
@@ -49,6 +51,8 @@ BATCH_BYTES = 512 * 1024
 PIPELINE_KEYS = 1000
 PIPELINE_BYTES = 4 * 1024 * 1024
 LANES = 4
+ROOM_PORTIONS = 64
+"""A target that evicts gets this fraction of its room at once: keys may be indexed or decompressed there."""
 MIGRATE_TIMEOUT_MS = 60_000
 CALL_TIMEOUT_S = 120.0
 FRUITLESS_MAX = 8
@@ -104,6 +108,13 @@ class MigrateBatch:
     size_bytes: int = 0
 
 
+class SizedKey(NamedTuple):
+    db: int
+    slot: int
+    key: bytes
+    size_bytes: int
+
+
 Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
 """Keys by database and slot."""
 
@@ -156,6 +167,7 @@ class KeyMover:
 
     `primaries` are all primaries that must learn the new owner. `on_moved` receives progress reports.
     `check_lock` is called before every change and raises if ctl must stop (its lock is lost).
+    `room` is `EvictionWatch.room`; without it, targets may evict.
     """
 
     def __init__(
@@ -166,12 +178,14 @@ class KeyMover:
         on_moved: Callable[[MovedKeys], None] = lambda _: None,
         *,
         check_lock: Callable[[], None],
+        room: Callable[[Address, int], Awaitable[int | None]] | None = None,
     ) -> None:
         self._fleet = fleet
         self._primaries = tuple(primaries)
         self._auth = auth_args(credentials)
         self._on_moved = on_moved
         self._check_lock = check_lock
+        self._room = room
         self._closing = trio.Lock()
         self._measures: dict[Address, bool] = {}
         self._in_slices: set[Address] = set()  # sources that MIGRATE does not block
@@ -258,8 +272,7 @@ class KeyMover:
                 return
             for db in {db for db, _ in listed}:  # a client may have started to use another database
                 await require_database(self._fleet, route.source, route.target, db)
-            batches = await self._batches(route.source, listed, key_bytes)
-            errors, moved = await self._send(route, batches, own_copies)
+            errors, moved = await self._send_listed(route, listed, key_bytes, own_copies)
             # An interrupted MIGRATE may have left copies on the target that are older than the source's.
             own_copies = own_copies or any(error.code == "IOERR" for error in errors)
             fruitless = 0 if moved else fruitless + 1
@@ -287,25 +300,32 @@ class KeyMover:
                     listed[db, slot] = keys
         return listed
 
-    async def _batches(self, source: Address, listed: Listed, key_bytes: float) -> list[MigrateBatch]:
+    async def _send_listed(
+        self, route: MoveRoute, listed: Listed, key_bytes: float, own_copies: bool
+    ) -> tuple[list[ReplyError], int]:
+        """Like `_send`, in portions that the target has room for. It stops after one with errors."""
+        evicts = await self._room_for(route, 0) < math.inf
         sizes: dict[tuple[int, bytes], int] = {}
-        for db in {db for db, _ in listed} if source not in self._in_slices else ():
+        for db in {db for db, _ in listed} if evicts or route.source not in self._in_slices else ():
             some = [key for (of, _), keys in listed.items() if of == db for key in keys]
-            sizes |= {(db, key): size for key, size in (await self._sizes(source, some, db)).items()}
+            sizes |= {(db, key): size for key, size in (await self._sizes(route.source, some, db)).items()}
         taken_for = 0 if sizes else round(key_bytes)
-        batches = []
-        for (db, slot), keys in listed.items():
-            batch = MigrateBatch(db, slot)
-            for key in keys:
-                size_bytes = sizes.get((db, key), taken_for)
-                full = len(batch.keys) >= BATCH_KEYS or batch.size_bytes + size_bytes > BATCH_BYTES
-                if full and batch.keys:
-                    batches.append(batch)
-                    batch = MigrateBatch(db, slot)
-                batch.keys.append(key)
-                batch.size_bytes += size_bytes
-            batches.append(batch)
-        return batches
+        left = deque(
+            SizedKey(db, slot, key, sizes.get((db, key), taken_for))
+            for (db, slot), keys in listed.items()
+            for key in keys
+        )
+        errors, count = list[ReplyError](), 0
+        while left and not errors:
+            room_bytes = await self._room_for(route, left[0].size_bytes)
+            errors, sent = await self._send(route, _batches(left, room_bytes / ROOM_PORTIONS), own_copies)
+            count += sent
+        await self._room_for(route, 0)  # the last keys may have evicted others
+        return errors, count
+
+    async def _room_for(self, route: MoveRoute, size_bytes: int) -> float:
+        room_bytes = await self._room(route.target, size_bytes) if self._room else None
+        return math.inf if room_bytes is None else room_bytes
 
     async def _sizes(self, source: Address, keys: Sequence[bytes], db: int) -> dict[bytes, int]:
         """Sizes in bytes by key, from MEMORY USAGE; empty if the node lacks that command."""
@@ -475,6 +495,21 @@ class KeyMover:
         shares = [wanted[lane::lanes] for lane in range(lanes)]
         await concurrently(partial(some, lane, share) for lane, share in enumerate(shares) if share)
         return failed
+
+
+def _batches(left: deque[SizedKey], most_bytes: float) -> list[MigrateBatch]:
+    """Takes as many of the first keys as `most_bytes` allows, and at least one."""
+    batch = MigrateBatch(left[0].db, left[0].slot)
+    batches = [batch]
+    while left and (not batch.keys or left[0].size_bytes <= most_bytes):
+        db, slot, key, size_bytes = left.popleft()
+        is_full = len(batch.keys) >= BATCH_KEYS or batch.size_bytes + size_bytes > BATCH_BYTES
+        if batch.keys and (is_full or (db, slot) != (batch.db, batch.slot)):
+            batches.append(batch := MigrateBatch(db, slot))
+        batch.keys.append(key)
+        batch.size_bytes += size_bytes
+        most_bytes -= size_bytes
+    return batches
 
 
 def _pipelines(batches: Sequence[MigrateBatch]) -> Iterator[list[MigrateBatch]]:

@@ -21,6 +21,7 @@ from redis.cluster import RedisCluster
 
 from ctl.cli import cli
 from ctl.execute import inspection
+from ctl.execute.change import ChangeTarget
 from ctl.execute.fix import carry_out
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.inspection import inspect
@@ -326,7 +327,7 @@ def test_epoch_collisions_are_resolved(broken: Broken) -> None:
             assert "epoch-collision" in {finding.code for finding in check(collided)}
             change = plan_fix(collided, [], FixOptions()).change
             assert [type(step).__name__ for step in change.steps] == ["BumpEpoch"]
-            await carry_out(change, fleet, Credentials(), seeds, lambda _: None, timeout_s=10)
+            await carry_out(ChangeTarget(seeds, Credentials(), None, 10), change, fleet, lambda _: None)
             after = (await inspect(fleet, seeds)).snapshot
             bumped = after.member(change.steps[0].node)  # type: ignore[union-attr]
             assert bumped is not None

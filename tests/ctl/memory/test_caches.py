@@ -10,6 +10,7 @@ import pytest
 from redis import Redis
 
 from json_documents import document
+from rare_words import FILL_WITH_RARE_WORDS
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -101,3 +102,18 @@ def test_protected_keys_move_only_to_a_node_that_protects_them(ctl: Any, free_ru
     assert "would evict keys of database 0" in ctl("remove-node", str(port), "--yes", status=1)
     ctl("set-config", "maxmemory-protected-databases", "0", "--yes")
     ctl("remove-node", str(port), "--yes")
+
+
+def test_a_move_key_by_key_stops_before_its_target_evicts(ctl: Any, free_run) -> None:
+    """The source has not indexed the keys, so the plan cannot foresee their size."""
+    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port := free_run(2)))
+    source, target = Redis(port=port), Redis(port=port + 1)
+    source.eval(FILL_WITH_RARE_WORDS, 1, "{b}", 6000)
+    source.execute_command("FT.CREATE", "i", "SKIPINITIALSCAN", "SCHEMA", "t", "TEXT")
+    target.config_set("maxmemory", "5mb", "maxmemory-policy", "allkeys-lru")
+    move = f"reshard --from 127.0.0.1:{port} --to 127.0.0.1:{port + 1} --slot 3300 --no-atomic --yes"
+    assert "has no room" in ctl(*move.split(), status=1)
+    assert target.dbsize()
+    target.config_set("maxmemory", "100mb")
+    ctl("resume", "--yes")
+    assert (target.dbsize(), target.info()["evicted_keys"]) == (6000, 0)

@@ -24,7 +24,9 @@ async def test_only_a_few_of_many_moves_run_at_once(
 
     monkeypatch.setattr(MoverSelector, "_one", lambda *_: trio.sleep(1))
     monkeypatch.setattr("ctl.execute.slots.move_step.KeyMover", lambda *_, **__: None)
-    context: Any = SimpleNamespace(look=look, fleet=None, credentials=None, check_lock=None)
+    context: Any = SimpleNamespace(
+        look=look, fleet=None, credentials=None, check_lock=None, ignore_maxmemory=False
+    )
     moves = [NumberedMove(n, Move(f"source {n}", f"target {n % targets}", SlotSet([n]))) for n in range(40)]
     done: list[int] = []
     movers = MoverSelector(context, MoveMeter(40, None, None, lambda _: None), resumed=False, backward=False)

@@ -182,8 +182,7 @@ async def test_a_shoal_source_is_not_measured_and_migrates_on_several_lanes(ours
     listed = {
         (db, slot): [b"%d:%d" % (slot, number) for number in range(3)] for db in (0, 2) for slot in range(3)
     }
-    batches = await mover._batches(node, listed, 70.0)
-    assert await mover._send(route, batches, own_copies=False) == ([], 18)
+    assert await mover._send_listed(route, listed, 70.0, own_copies=False) == ([], 18)
     migrated = [lane for lane, name in fleet.sent if name == "MIGRATE"]
     assert len(migrated) == 6
     assert set(migrated) == (set(range(slot_move.LANES)) if ours else {0})
