@@ -375,6 +375,7 @@ class Services:
         """Replaces the functions and the indexes with those of a file whose keys have been loaded."""
         self.scripting.take(file.functions)
         self.search.take_records(file.search, self.log)
+        self.eviction.follow_copy()
 
     def _make_cluster_side(self) -> None:
         """The cluster, and key and slot migration; MIGRATE also works outside a cluster."""

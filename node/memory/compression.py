@@ -20,6 +20,7 @@ that has evicted since it last had room: it would stall them for seconds, and ev
 That holds after the directive is turned off too. A node that may hold compressed strings puts a *hint* in its
 snapshots and in each increment of its AOF: the memory that its data would take plain. If that, or the memory
 that the load has taken, comes near maxmemory, the loading node *borrows* compression until it has settled.
+A replica that has loaded them plain borrows once it exceeds the limit, and again if it is promoted above it.
 """
 
 from __future__ import annotations
@@ -147,6 +148,10 @@ class Compression:
         if self._may_hold_strings():
             aof.add_hint(_annotation)
 
+    def hint_self(self) -> None:
+        """Call at a promotion: the former primary may have compressed more strings than this node."""
+        self._is_hinted |= self._may_hold_strings()
+
     def _may_hold_strings(self) -> bool:
         return bool(self._mode or dictionaries.totals()[0])
 
@@ -165,6 +170,10 @@ class Compression:
         return self._is_borrowed and not self._cycle and self._changes_seen >= 0 and not self._is_indexing()
 
     # For eviction
+
+    @property
+    def is_on(self) -> bool:
+        return bool(self._mode)
 
     @property
     def needs_main_thread(self) -> bool:
@@ -190,7 +199,11 @@ class Compression:
             return
         self._is_near_limit = over_bytes > -NEAR_LIMIT * self._config[directives.MAXMEMORY]
         self._is_tight = self._is_near_limit and over_bytes > -_TIGHT_BYTES
-        has_loaded, self._has_loaded, self._is_hinted = self._has_loaded, False, False
+        has_loaded, self._has_loaded = self._has_loaded, False
+        if self._is_hinted and over_bytes > 0 and not self._mode:
+            self._borrow_for(self._config[directives.MAXMEMORY])
+            has_loaded = True
+        self._is_hinted &= over_bytes <= 0 and not may_evict
         if not self._is_tight and (self._rescue_bytes is not None or not self._is_near_limit):
             self._rescued_until = min(self._rescued_until, loaded_bytes())
         if has_loaded or not self._is_near_limit or -over_bytes > self._growth_bytes():

@@ -71,8 +71,8 @@ from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
 from node.engine.core import templates
 from node.engine.core.memory import counted_bytes
-from node.engine.hashes.sharing import SharingWalk
 from node.engine.keyspace.eviction import KeyEvictor
+from node.engine.keyspace.repack import RepackWalk
 from node.memory.compression import Compression
 from node.memory.deferred import USE_BYTES, DeferredEntries, DeferredUses, IndexProgress
 from node.observe.access import AccessRecorder
@@ -97,7 +97,7 @@ _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees i
 _BATCH_KEYS = 128
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
-_SHARING_GROWTH_BYTES_MIN = 2 << 20
+_REPACK_GROWTH_BYTES_MIN = 2 << 20
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
@@ -172,14 +172,14 @@ class Eviction:
         self._databases = context.databases
         self._is_new_copy = True
         self._compaction: Iterator[bool] | None = self._compact()
-        self._sharing: Iterator[bool] = iter(())
+        self._repacking: Iterator[bool] = iter(())
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
             self._follow_policy,
         )
         context.config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
-        replication.on_role_change.append(self._follow_role)
+        replication.on_role_change.append(self.follow_copy)
         if migrations is not None:
             migrations.target.memory = self
         self._follow_policy()
@@ -207,7 +207,8 @@ class Eviction:
             self._count_time(is_exceeded=False)
             self._compression.follow_memory(0, may_evict=True)
 
-    def _follow_role(self) -> None:
+    def follow_copy(self) -> None:
+        """Call after a load or a change of role."""
         self._is_new_copy = True
         self._compaction = self._compact()
         self.start_afresh()
@@ -216,7 +217,7 @@ class Eviction:
         if 0 < self._limit_bytes <= limit_bytes:
             self._uses.count(self._entries.count(limit_bytes - self._limit_bytes))
         else:
-            self._is_new_copy, self._sharing = False, iter(())
+            self._is_new_copy, self._repacking = False, iter(())
             self._uses.count_all()
             self._entries.count_all()
         self._set_limit(limit_bytes)
@@ -379,8 +380,9 @@ class Eviction:
     def _settle_copy(self) -> None:
         """Keeps a start or a promotion from evicting data that has fitted before."""
         self._is_new_copy = False
+        self._compression.hint_self()
         self._watch.measure()
-        self._sharing = self._share_names() if any(each.count for each in self._databases) else iter(())
+        self._repacking = self._repack() if any(each.count for each in self._databases) else iter(())
         over_bytes = self._over_bytes(self.not_counted_bytes())
         uses_bytes = USE_BYTES * sum(each.count for each in self._databases)
         if self._accesses.usage() and 0 < over_bytes <= uses_bytes:
@@ -465,7 +467,7 @@ class Eviction:
             return True
         if self._compaction is not None or self._free_dropped_indexes(not_counted_bytes):
             return True
-        if next(self._sharing, False):
+        if next(self._repacking, False):
             self._go_on_soon()
             return True
         over_bytes = self._over_bytes(not_counted_bytes)
@@ -511,14 +513,15 @@ class Eviction:
         self._go_on_soon()
         return over_bytes
 
-    def _share_names(self) -> Iterator[bool]:
-        """Gives a copy's hashes their templates, before it first evicts. The first pass may create them.
+    def _repack(self) -> Iterator[bool]:
+        """Shrinks a copy's values before it first evicts. The first pass may only create templates.
 
         It gives up if memory grows meanwhile.
         """
-        until_bytes = self._watch.limited_bytes() + max(self._limit_bytes // 50, _SHARING_GROWTH_BYTES_MIN)
-        filled = [each for each in self._databases if each.count] if templates.usage()[0] else []
-        for walk in map(SharingWalk, 2 * filled):
+        until_bytes = self._watch.limited_bytes() + max(self._limit_bytes // 50, _REPACK_GROWTH_BYTES_MIN)
+        compresses = self._compression.is_on or self._config[directives.LIST_COMPRESS_DEPTH] > 0
+        passes = 2 if templates.usage()[0] else int(compresses)
+        for walk in map(RepackWalk, passes * [each for each in self._databases if each.count]):
             while self._watch.limited_bytes() < until_bytes and walk.run():
                 yield True
 

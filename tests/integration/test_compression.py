@@ -429,3 +429,55 @@ def test_workers_share_the_dictionaries() -> None:
         node.call("DEBUG", "FORCE-COMPRESSION", 1)
         list(pool.map(churn, (0, 1) * 3, range(0, 600, 100)))
         assert connect(node).info()["compressed_strings"] == 600
+
+
+def follow(replica: redis.Redis, primary: Node) -> None:
+    replica.replicaof("127.0.0.1", primary.port)
+    wait_until(lambda: replica.info()["master_link_status"] == "up")
+
+
+def assert_promotion_evicts_nothing(replica: redis.Redis, primary: redis.Redis) -> None:
+    primary.set(key(0), document(0))
+    assert primary.wait(1, 60_000) == 1
+    replica.replicaof("NO", "ONE")
+    wait_until(lambda: counted_bytes(info := at_rest(replica)) <= info["maxmemory"])
+    assert_fits(replica, primary.dbsize())
+    assert replica.execute_command("DEBUG", "DIGEST") == primary.execute_command("DEBUG", "DIGEST")
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        ("SETBIT", 80_000, 1),
+        ("SETBIT", 6000, 1),
+        ("RPUSH", *[bytes(1000)] * 10),
+        ("RPUSH", *[bytes(200)] * 9),
+    ],
+    ids=["long strings", "short strings", "big lists", "small lists"],
+)
+def test_a_promoted_replica_compresses_what_a_load_would(write: tuple) -> None:
+    config = ON | {"list-compress-depth": 1, "repl-diskless-sync-delay": 0}
+    with Node(config=config) as first, Node(config=config) as second:
+        primary, replica = connect(first), connect(second)
+        follow(replica, first)
+        with primary.pipeline(transaction=False) as pipeline:
+            for number in range(3000):
+                pipeline.execute_command(write[0], number, *write[1:])
+            pipeline.execute()
+        primary.execute_command("DEBUG", "RELOAD")
+        limit_bytes = counted_bytes(at_rest(primary)) + (1 << 20)
+        replica.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        assert_promotion_evicts_nothing(replica, primary)
+
+
+def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must() -> None:
+    config = ON | {"maxmemory": "12mb", "maxmemory-policy": "allkeys-random", "repl-diskless-sync-delay": 0}
+    with Node(config=config) as first, Node(config=config | {"string-compression": "no"}) as second:
+        primary, replica = connect(first), connect(second)
+        fill(primary, range(7000))
+        at_rest(primary)
+        primary.config_set("string-compression", "no")
+        follow(replica, first)
+        assert "compressed_strings" not in replica.info()
+        fill(primary, range(7000, 13_000))
+        assert_promotion_evicts_nothing(replica, primary)

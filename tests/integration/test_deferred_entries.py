@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import resource
 from collections.abc import Iterator
+from contextlib import suppress
 
 import psutil
 import pytest
@@ -76,6 +77,13 @@ def test_the_limit_holds_again_once_the_data_fit(restarted: Node) -> None:
         client.set("long", bytes(LIMIT_BYTES))
 
 
+def test_a_reload_evicts_nothing() -> None:
+    with Node(config=CACHE | {"enable-debug-command": "yes"}) as node:
+        fill_unindexed(node)
+        node.call("DEBUG", "RELOAD")
+        assert_complete(node)
+
+
 def test_a_promotion_evicts_nothing(original: Node) -> None:
     with Node(config=CACHE) as replica:
         replica.call("REPLICAOF", "127.0.0.1", original.port)
@@ -109,8 +117,10 @@ def test_other_keys_cannot_take_the_room_of_deleted_entries(restarted: Node) -> 
     restarted.call("CONFIG", "SET", "maxmemory-policy", "noeviction")
     restarted.call("DEL", *restarted.call("KEYS", "*")[: COUNT // 2])
     wait_until(lambda: (now := info(restarted))["mem_not_counted_for_evict"] < now["used_memory"] - 500_000)
-    with Redis(port=restarted.port, socket_timeout=60) as client, pytest.raises(OutOfMemoryError):
-        client.set("long", bytes(LIMIT_BYTES))
+    with Redis(port=restarted.port, socket_timeout=60) as client, suppress(OutOfMemoryError):
+        for key in range(200):
+            client.set(key, bytes(50_000))
+    assert 0 < key * 50_000 < LIMIT_BYTES
 
 
 def test_what_is_written_during_the_scan_counts() -> None:

@@ -1,5 +1,5 @@
 from node.engine.keyspace.database import Keyspace
 
-class SharingWalk:
+class RepackWalk:
     def __init__(self, db: Keyspace) -> None: ...
     def run(self) -> bool: ...
