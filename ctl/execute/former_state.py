@@ -131,7 +131,7 @@ def require_same_data(
         )
     if was_limited:
         raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
-    kept, before = _lasting_keys(view.info), _lasting_keys(former.info)
+    kept, before = lasting_keys(view.info), lasting_keys(former.info)
     if 2 * kept < before - 1:
         raise CtlError(
             f"{view.address} restarted with {kept:,} of its {before:,} keys without a TTL, and may lack data",
