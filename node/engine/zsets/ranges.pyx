@@ -19,7 +19,6 @@ from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport DOUBLE, new_record
 from node.engine.request cimport FOUND, FAILED, Key, Request
 from node.engine.core.table cimport hash_of, insert
-from node.engine.core.values cimport big_bytes
 from node.engine.zsets.common cimport (
     ALONE, WITH_SCORES, drop_if_empty, find_zset, read_zset, reply_span, store_zset,
 )
@@ -31,6 +30,9 @@ from node.engine.zsets.value cimport (
 from node.registry.keyspec import key as key_at
 from node.registry.spec import ACCESS, DELETE, DENYOOM, FAST, OW, READONLY, RO, RW, UPDATE, WRITE, compiled
 
+
+cdef enum:
+    STORED_MEMBER_BYTES = 48  # besides its text
 
 cdef enum:  # kinds of ranges
     ANY = 0  # the options decide
@@ -219,6 +221,16 @@ cdef void _rewrite_by_rank(Request request, const char* name, int keys, Span spa
     request.rewrite_arg(digits, write_integer(digits, span.stop - 1))
 
 
+cdef size_t _copy_bytes(const char* record, Span span) noexcept nogil:
+    cdef size_t size = STORED_MEMBER_BYTES * (span.stop - span.start)
+    cdef Cursor cursor
+    cdef Member member
+    open_cursor(&cursor, record, span.start, span.stop)
+    while next_member(&cursor, &member):
+        size += member.size
+    return size
+
+
 cdef int zrangestore(Request request) noexcept nogil:
     cdef Range wanted
     cdef Key key
@@ -236,7 +248,7 @@ cdef int zrangestore(Request request) noexcept nogil:
         return 0
     if found:
         span, is_ambiguous = _span(key.record, &wanted), _is_ambiguous(key.record, &wanted)
-        if not request.has_memory(big_bytes(key.record) // zset_length(key.record) * (span.stop - span.start)):
+        if not request.has_memory(_copy_bytes(key.record, span)):
             return 0
     stored = new_zset()
     if found:
