@@ -527,7 +527,9 @@ def test_moves_need_memory_for_the_plain_size_of_a_list(ready_node):
     client.call("EVAL", "for i = 1, 10000 do redis.call('RPUSH', 'list', ARGV[1]) end", 0, bytes(8000))
     _limit(source.process.pid, 40 * MB)
     assert _error(client.call("MIGRATE", "127.0.0.1", target.port, "list", 0, 60_000)).startswith("OOM")
-    assert _error(client.call("LMOVEM", "list", "to", "RIGHT", "LEFT", "COUNT", 9000, "BULK")).startswith("OOM")
+    assert _error(client.call("LMOVEM", "list", "to", "RIGHT", "LEFT", "COUNT", 9000, "BULK")).startswith(
+        "OOM"
+    )
     assert client.call("LLEN", "list") == 10_000
 
 
@@ -581,3 +583,44 @@ def test_a_consumer_that_asks_for_few_entries_gets_them_when_memory_is_short(cro
     ((_, entries),) = crowded.call(*reading)
     assert crowded.call("XGROUP", "DESTROY", "stream", "small") == 1
     assert len(entries) == 1500
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        "'RPUSH', 'k', v",
+        "'SADD', 'k', v",
+        "'ZADD', 'k', i, v",
+        "'HSETEX', 'k', 'EX', 9000 + i, 'FIELDS', 1, i, v",
+        "'XADD', 'k', '*', 'f', v",
+    ],
+)
+def test_a_replica_holds_a_long_collection_only_once(ready_node, write):
+    options = ("--save", "", "--rdbcompression", "no", "--repl-diskless-sync-delay", "0", *DEBUG)
+    primary, replica = ready_node(*options), ready_node(*options)
+    first, second = primary.connect(), replica.connect()
+    first.call("EVAL", f"for i = 1, 20000 do local v = i .. ARGV[1] redis.call({write}) end", 0, bytes(3000))
+    before_bytes = _peak_bytes(replica.process.pid)
+    second.call("REPLICAOF", "127.0.0.1", primary.port)
+    wait_until(lambda: b"master_link_status:up" in second.call("INFO"))
+    assert _peak_bytes(replica.process.pid) - before_bytes < 100 * MB
+    assert second.call("DEBUG", "DIGEST") == first.call("DEBUG", "DIGEST")
+
+
+def _peak_bytes(pid: int) -> int:
+    with open(f"/proc/{pid}/status") as status:
+        return int(status.read().partition("VmHWM:")[2].split()[0]) << 10
+
+
+def test_a_range_needs_memory_for_its_own_elements(ready_node):
+    node = ready_node("--save", "")
+    client = node.connect()
+    script = """for i = 1, 20000 do
+        local element = i .. (i <= 80 and ARGV[1] or '')
+        redis.call('RPUSH', 'list', element) redis.call('ZADD', 'zset', i, element)
+    end"""
+    client.call("EVAL", script, 0, bytes(MB))
+    _limit(node.process.pid, 40 * MB)
+    assert _error(client.call("ZRANGESTORE", "to", "zset", 0, 79)).startswith("OOM")
+    assert _error(client.call("LMOVEM", "list", "to", "LEFT", "LEFT", "COUNT", 80, "BULK")).startswith("OOM")
+    assert client.call("ZRANGESTORE", "to", "zset", 80, -1) == 19_920

@@ -52,7 +52,11 @@ code is several times faster.
 """
 
 RUNS: dict[Allocator, list[str]] = {
-    "malloc": ["tests/node/search/index/test_index.py", "tests/node/persistence/aof/test_key_commands.py"],
+    "malloc": [
+        "tests/node/search/index/test_index.py",
+        "tests/node/persistence/aof/test_key_commands.py",
+        "tests/node/formats/rdb/test_long_collections.py",
+    ],
     "pages": [
         "tests/node/engine",
         "tests/node/dispatch",
@@ -71,6 +75,7 @@ NODE_RUN = [
     "tests/integration/proxy",
     "tests/integration/test_bus_messages.py",
     "tests/integration/test_compression.py::test_every_command_sees_the_plain_string",
+    "tests/integration/test_compression.py::test_a_promoted_replica_compresses_what_a_load_would",
     "tests/integration/test_search.py",
     "tests/integration/test_search_model.py",
 ]

@@ -71,6 +71,7 @@ cdef struct Loaded:  # a loaded value, ready for a record; initially zeros, reus
     int64_t due_ms  # the earliest expiry time of a part; 0: none
     # For a big value that is read over several calls
     bint in_steps  # whether that is allowed
+    bint grows  # its table grows step by step: slower, but a full-sized one would stall the node
     Value* draft  # the partly built value, or NULL
     uint64_t left  # how much is left to read, in elements or a unit of the type's choice; 0: complete
     int64_t since_ms  # the base of relative expiry times
@@ -81,7 +82,7 @@ cdef struct Loaded:  # a loaded value, ready for a record; initially zeros, reus
 
 # Reads a value with one of the type's RDB codes. Returns False if the value is incomplete or invalid (`data`
 # says which), or belongs to another type (`data` does not say so). Check first that the value is complete:
-# building half of one is wasted work. A value that may be read `in_steps` is always complete.
+# building half of one is wasted work. For a value that is read `in_steps`, see `ValueReader.continue_in`.
 ctypedef bint (*Load)(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil
 
 

@@ -133,14 +133,18 @@ cdef bint is_known(int code) noexcept nogil:
 cdef bint load_value(Input* data, int code, const Limits* limits, Loaded* value, Content* content) noexcept nogil:
     """Reads a value whose code `is_known`, or with `in_steps` a part of it. While `left` is not 0, `content`
     is not ready and the next call continues. `content` is valid until the next call. Fails as `Load` does.
+
+    A value that earlier steps have begun is kept if bytes are missing: see `ValueReader.continue_in`.
     """
     if code == STRING_CODE:
         return _load_string(data, value, content)
     value.bytes.size = 0
-    if value.draft == NULL:
+    cdef bint is_first = value.draft == NULL
+    if is_first:
         value.due_ms = 0
     if not loader_of(code)(data, code, limits, value):
-        _give_up(value)
+        if is_first or not data.missing:
+            _give_up(value)
         return False
     content.kind, content.start, content.size = value.kind, value.bytes.start, value.bytes.size
     return True
@@ -259,11 +263,19 @@ cdef class ValueReader:
     cdef int _code
     cdef readonly object value
 
-    def __init__(self, int code, bint is_valkeys, bytes data not None, Py_ssize_t pos, limits, bint in_steps):
+    def __init__(self, int code, bint is_valkeys, bytes data not None, Py_ssize_t pos, limits, bint in_steps, bint grows):
+        self._code, self._limits = code_of(code, is_valkeys), limits_of(limits)
+        self._loaded.in_steps, self._loaded.grows = in_steps, grows
+        self.continue_in(data, pos)
+
+    def continue_in(self, bytes data not None, Py_ssize_t pos):
+        """Replaces the input. A list, set, sorted set, hash or stream that `has_begun` can go on after `missing`."""
         cdef const unsigned char* start = <const unsigned char*> PyBytes_AS_STRING(data)
-        self._data, self._code, self._limits = data, code_of(code, is_valkeys), limits_of(limits)
-        self._input.at, self._input.end = start + pos, start + PyBytes_GET_SIZE(data)
-        self._loaded.in_steps = in_steps
+        self._data, self._input = data, Input(start + pos, start + PyBytes_GET_SIZE(data), 0, NULL)
+
+    @property
+    def has_begun(self):
+        return self._loaded.draft != NULL
 
     def __dealloc__(self):
         close_loaded(&self._loaded)

@@ -285,7 +285,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     cdef const unsigned char* start
     if value.draft != NULL:
         fields.form, fields.number, fields.count = ONE_BY_ONE, 0, value.left
-        return _read_big(&fields, data, code, value)
+        return _is_complete(data, code, min(value.left // 2, <uint64_t> STEP_ELEMENTS)) and _read_big(&fields, data, code, value)
     value.since_ms = 0
     if code in (TIMED_HASH, TIMED_LISTPACK):
         if not read_time(data, &value.since_ms):
@@ -304,7 +304,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     data.at = start
     rewind(&fields)
     value.bytes.size, value.due_ms, value.draft = 0, 0, &new_hash().head
-    if fields.form == ONE_BY_ONE and not value.in_steps:
+    if fields.form == ONE_BY_ONE and not value.grows:
         expect_keys(&(<BigHash*> value.draft).table, fields.count // 2)
     return _read_big(&fields, data, code, value)
 

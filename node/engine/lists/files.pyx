@@ -224,7 +224,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     big = <BigList*> value.draft
     stop = big.count + STEP_ELEMENTS
     while value.left and (big.count < stop or not value.in_steps):
-        if not _read_node(data, code, value):
+        if (value.in_steps and not _is_complete(data, code, 1)) or not _read_node(data, code, value):
             return False
         value.left -= 1
     if value.left:

@@ -165,7 +165,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         return _load_ints(data, limits, value)
     if value.draft != NULL:
         members.form, members.number, members.count = ONE_BY_ONE, 0, value.left
-        return _load_big(&members, data, value)
+        return are_complete(data, min(value.left, <uint64_t> STEP_ELEMENTS), 1, 0) and _load_big(&members, data, value)
     if not open_elements(&members, data, LISTPACK if code == SET_LISTPACK else ONE_BY_ONE, 1, &value.pack):
         return False
     if members.form == ONE_BY_ONE and not value.in_steps and not are_complete(data, members.count, 1, 0):
@@ -179,7 +179,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     data.at = start
     rewind(&members)
     value.draft = &new_set().head
-    if members.form == ONE_BY_ONE and not value.in_steps:
+    if members.form == ONE_BY_ONE and not value.grows:
         expect_keys(&(<BigSet*> value.draft).table, members.count)
     return _load_big(&members, data, value)
 

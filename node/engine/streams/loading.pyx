@@ -234,21 +234,24 @@ cdef bint _skip_producers(Input* data) noexcept nogil:
     return skip_lengths(data, 2)
 
 
-cdef bint _is_complete(int version, Input data, uint64_t* missing) noexcept nogil:
-    """Whether the whole stream has arrived, judging by its lengths. If not, sets the bytes still `missing`.
+cdef bint _is_complete(int version, Input* data, uint64_t nodes, bint in_steps) noexcept nogil:
+    """Whether so many nodes and all that follows them have arrived, or `in_steps` enough nodes for a step.
 
     This check is cheap. Without it, a long stream that arrives in many pieces would be parsed from its start
     for each piece.
     """
-    cdef uint64_t count
-    data.missing = 0
-    if read_length(&data, &count) and skip_strings(&data, 2 * count) and skip_lengths(&data, 3 if version == 1 else 8):
-        if read_length(&data, &count):
-            while count and _skip_group(&data, version):
-                count -= 1
-            if not count and version >= 4:
-                _skip_producers(&data)
-    missing[0] = data.missing
+    cdef Input ahead = data[0]
+    cdef uint64_t groups
+    while nodes and skip_strings(&ahead, 2):
+        nodes -= 1
+        if in_steps and ahead.at - data.at >= STEP_BYTES:
+            return True
+    if not nodes and skip_lengths(&ahead, 3 if version == 1 else 8) and read_length(&ahead, &groups):
+        while groups and _skip_group(&ahead, version):
+            groups -= 1
+        if not groups and version >= 4:
+            _skip_producers(&ahead)
+    data.missing = ahead.missing
     return not data.missing
 
 
@@ -294,12 +297,12 @@ cdef Reader* _new_reader(int version) noexcept nogil:
 cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
     cdef Reader* reader = <Reader*> value.draft
     if reader == NULL:
-        if not value.in_steps and not _is_complete(version_of(code), data[0], &data.missing):
-            return False
         reader = _new_reader(version_of(code))
         value.draft, value.left = &reader.head, 1
         if not read_length(data, &reader.left):
             return False
+    if reader.phase == NODES and not _is_complete(reader.version, data, reader.left, value.in_steps):
+        return False
     reader.input = data[0]
     while _read(reader) and not value.in_steps:
         pass

@@ -215,12 +215,16 @@ cdef bint _read_any(Elements* members, Input* data, int code, const Limits* limi
     return True
 
 
+cdef bint _is_complete(Input* data, int code, uint64_t members) noexcept nogil:
+    return _skip_texts(data, members) if code == ZSET_TEXT else are_complete(data, members, 1, SCORE_BYTES)
+
+
 cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
     cdef int form = LISTPACK if code == ZSET_LISTPACK else ZIPLIST if code == ZSET_ZIPLIST else ONE_BY_ONE
     cdef Elements members
     if value.draft != NULL:
         members.form, members.number, members.count = ONE_BY_ONE, 0, value.left
-        return _read_any(&members, data, code, limits, value)
+        return _is_complete(data, code, min(value.left, <uint64_t> STEP_ELEMENTS)) and _read_any(&members, data, code, limits, value)
     if not open_elements(&members, data, form, 1 if form == ONE_BY_ONE else 2, &value.pack):
         return False
     if form != ONE_BY_ONE:
@@ -231,12 +235,10 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
                 return False
         rewind(&members)
         value.bytes.size = 0
-    elif not value.in_steps and not (
-        _skip_texts(data, members.count) if code == ZSET_TEXT else are_complete(data, members.count, 1, SCORE_BYTES)
-    ):
+    elif not value.in_steps and not _is_complete(data, code, members.count):
         return False
     value.draft, value.name.size = &new_zset().head, 0
-    if form == ONE_BY_ONE and not value.in_steps:
+    if form == ONE_BY_ONE and not value.grows:
         expect_keys(&(<BigZset*> value.draft).table, members.count)
         reserve(&value.name, members.count * sizeof(Entry))
     return _read_any(&members, data, code, limits, value)

@@ -30,6 +30,7 @@ from node.formats.rdb.value import (
     WRITTEN_VERSION,
     WRITTEN_VERSIONS,
     DialectCodes,
+    LongCollection,
     Value,
     dialect_of,
     read_value,
@@ -71,7 +72,7 @@ _NINE = ord("9")
 # The size of a piece of a table; a single key may exceed it.
 # The consumer handles a batch in one step, which must stay short.
 _BATCH_KEYS = 4096
-_LONG_BYTES = 1 << 20  # a server streams a string of which so much has not arrived yet
+_LONG_BYTES = 1 << 20  # a server streams a string that lacks so much, or a collection that has so much
 
 
 class Aux(NamedTuple):
@@ -327,6 +328,7 @@ class RdbReader:
     __slots__ = (
         "_batches",
         "_check",
+        "_collection",
         "_crc",
         "_cut_at",
         "_db",
@@ -372,6 +374,7 @@ class RdbReader:
         self._pieces_bytes = 0
         self._wanted_bytes = 0
         self._long: tuple[Key, LongString] | None = None  # a key whose value still lacks bytes
+        self._collection: tuple[Key, int, LongCollection] | None = None  # likewise, with its type code
         self._cut_at = -1
         self._tries = 0
         self._templates = templates.HashTemplates()
@@ -454,15 +457,16 @@ class RdbReader:
                 self._long = None
                 yield key
             start = reader.pos
-            if store_keys is not None and self.version and start < len(data) and _begins_key(data[start]):
+            is_between = self.version and self._collection is None
+            if store_keys is not None and is_between and start < len(data) and _begins_key(data[start]):
                 reader.pos, count, missing = store_keys(self._db, data, start)
                 if count:
                     yield Stored(count)
                     continue
-                if 0 < missing < _LONG_BYTES:
+                if 0 < missing < _LONG_BYTES and len(data) - start < _LONG_BYTES:
                     self._want(missing)
                     return
-            if start < fast_end and data[start] == STRING and self.version:
+            if start < fast_end and data[start] == STRING and is_between:
                 batch = self._read_strings(fast_end)
                 if batch.keys:
                     if self._batches:
@@ -474,7 +478,8 @@ class RdbReader:
             try:
                 item = self._read_item()
             except RdbTruncatedError as cut:
-                reader.pos = start
+                if self._collection is None:
+                    reader.pos = start
                 self._want(cut.missing)
                 return
             if item is None:
@@ -558,6 +563,8 @@ class RdbReader:
         if not self.version:
             self.version = self._read_version()
             return None
+        if self._collection is not None:
+            return self._read_collection(*self._collection)
         reader = self._reader
         code = reader.read_byte()
         if code == templates.OP_TEMPLATE and self.version >= templates.SINCE_VERSION and not self.is_valkeys:
@@ -622,6 +629,11 @@ class RdbReader:
         if code not in dialect.names:
             raise RdbError(reader.offset - 1, f"unknown type or opcode {code}")
         key = reader.read_string()
+        is_long = len(reader.data) - reader.pos >= _LONG_BYTES
+        if is_long and self._store_keys is not None and LongCollection.reads(code, dialect):
+            head = Key(key, b"", expire_at_ms, idle_s, freq, self._db)
+            self._collection = head, code, LongCollection(code, reader, dialect)
+            return None
         try:
             if code == STRING and (long := self._begin_long_string()) is not None:
                 self._long = Key(key, long, expire_at_ms, idle_s, freq, self._db), long
@@ -635,6 +647,17 @@ class RdbReader:
         return (
             value if isinstance(value, ForeignKey) else Key(key, value, expire_at_ms, idle_s, freq, self._db)
         )
+
+    def _read_collection(self, head: Key, code: int, collection: LongCollection) -> Key | None:
+        try:
+            key = head._replace(value=collection.read_on())
+        except RdbEmptyError:
+            key = None
+        except RdbError as wrong:
+            wrong.where = _in_value_of(head.key, self._dialect.names[code])
+            raise
+        self._collection = None
+        return key
 
     def _begin_long_string(self) -> LongString | None:
         """Reads the length of a string that is streamed; None, and nothing is read, for any other."""

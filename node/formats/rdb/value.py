@@ -100,6 +100,8 @@ TYPE_NAMES = {
     33: "GCRA rate limiter",
 }
 
+_UNPACKED_COLLECTIONS = frozenset({1, 2, 3, 4, 5, 14, 15, 18, 19, 21, 22, 24, 26, 27})
+
 WRITTEN_TYPE_MAX = 19  # except for hashes with field expiries, and newer types
 # From 22 on Valkey gives codes other meanings than Redis.
 _VALKEY_TYPE_NAMES = {
@@ -168,22 +170,59 @@ def read_steps(
         raise reader.error(f"unknown type {type_code}")
     if is_registered(type_code, dialect.is_valkeys):
         reading = ValueReader(
-            type_code, dialect.is_valkeys, reader.data, reader.pos, reader.limits, in_steps=in_steps
+            type_code, dialect.is_valkeys, reader.data, reader.pos, reader.limits, in_steps, grows=in_steps
         )
         while reading.step():
             yield
-        reader.pos = reading.pos
-        if reading.value is not None:
-            return reading.value
-        if reading.is_empty:
-            raise RdbEmptyError(reader.offset, "a value without elements")
-        if reading.wrong is not None:
-            raise reader.error(reading.wrong)
-        if reading.missing:
-            raise RdbTruncatedError(reader.offset, reading.missing)
+        if (value := _result(reading, reader)) is not None:
+            return value
     is_foreign = type_code in dialect.foreign
     kind = unsupported_kind(reader) if is_foreign else f"type {type_code} ({dialect.names[type_code]})"
     raise RdbUnsupportedError(reader.offset, kind)
+
+
+def _result(reading: ValueReader, reader: Reader) -> Value | None:
+    """None for a type that the engine does not know. Raises RdbError."""
+    reader.pos = reading.pos
+    value: Value | None = reading.value
+    if value is not None:
+        return value
+    if reading.is_empty:
+        raise RdbEmptyError(reader.offset, "a value without elements")
+    if reading.wrong is not None:
+        raise reader.error(reading.wrong)
+    if reading.missing:
+        raise RdbTruncatedError(reader.offset, reading.missing)
+    return None
+
+
+class LongCollection:
+    """A collection that is loaded as its pieces arrive, so that its encoding is never in memory whole."""
+
+    @staticmethod
+    def reads(code: int, dialect: DialectCodes) -> bool:
+        return code in _UNPACKED_COLLECTIONS and is_registered(code, dialect.is_valkeys)
+
+    def __init__(self, code: int, reader: Reader, dialect: DialectCodes) -> None:
+        self._reader = reader
+        self._reading = ValueReader(
+            code, dialect.is_valkeys, b"", 0, reader.limits, in_steps=True, grows=False
+        )
+
+    def read_on(self) -> Value:
+        """Raises RdbError. After RdbTruncatedError, the reader is at the first byte that is still needed."""
+        reader, reading = self._reader, self._reading
+        reading.continue_in(reader.data, reader.pos)
+        while reading.step():
+            pass
+        try:
+            if reading.missing and not reading.has_begun:
+                raise RdbTruncatedError(reader.offset, reading.missing)
+            value = _result(reading, reader)
+        finally:
+            reading.continue_in(b"", 0)
+        assert value is not None
+        return value
 
 
 def dump_payload(value: Value, *, compress: bool = True, dialect: RdbDialect = RdbDialect.REDIS) -> bytes:
