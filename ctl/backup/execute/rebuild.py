@@ -35,6 +35,7 @@ from ctl.backup.plan.archive.moment import (
     moment_at,
     moment_before,
     open_slots,
+    skew_notes,
 )
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, ShardState
 from ctl.backup.plan.archive.times import TimeRange, restorable_range
@@ -86,12 +87,13 @@ class Rebuilder:
     on_progress: Callable[[TransferProgress], None]
 
     async def at(self, time_ms: int) -> RestoreSource:
-        lineage, checkpoint = await self._read_log(time_ms)
-        notes = clock_notes(self.archive.index, time_ms, checkpoint)
+        lineage, checkpoint, next_ms = await self._read_log(time_ms)
+        notes = clock_notes(self.archive.index, time_ms, checkpoint, next_ms)
+        notes += tuple(skew_notes(await self.archive.manifest(self.point)))
         return await self._rebuild(moment_at(checkpoint, notes), lineage)
 
     async def before(self, flush: Flush, now_ms: int, *, only_flushed: bool) -> RestoreSource:
-        lineage, _ = await self._read_log(flush.after_ms)
+        lineage, *_ = await self._read_log(flush.after_ms)
         until_ms = min(flush.before_ms + NEARBY_FLUSHES_MS, restorable_range(self.archive.index)[1])
         around = TimeRange(flush.before_ms - NEARBY_FLUSHES_MS, until_ms)
         nearby: list[Flush] = []
@@ -133,8 +135,11 @@ class Rebuilder:
             missing=inexact,
         )
 
-    async def _read_log(self, until_ms: int | None) -> tuple[Lineage, Checkpoint]:
-        """Reads up to the last checkpoint at or before `until_ms`, or else to the end."""
+    async def _read_log(self, until_ms: int | None) -> tuple[Lineage, Checkpoint, int]:
+        """Reads up to the last checkpoint at or before `until_ms`, or else to the end.
+
+        Also returns the time of the checkpoint that ended the reading.
+        """
         lineage = Lineage((await self.archive.manifest(self.point)).shards)
         meter, last = TransferMeter(self.on_progress, "checking the archive"), None
         async for record in self.archive.records(self.point):
@@ -145,10 +150,10 @@ class Rebuilder:
                 if until_ms is None or record.time_ms <= until_ms:
                     last = record
                 if last is not None and until_ms is not None and record.time_ms >= until_ms:
-                    return lineage, last
+                    return lineage, last, record.time_ms
         if last is None or until_ms is not None:
             raise BackupError("the archive is damaged: its log does not cover that time")
-        return lineage, last
+        return lineage, last, last.time_ms
 
     async def _write_changes(self, paths: Sequence[ReplayPath]) -> list[ChangeFile]:
         files: list[ChangeFile] = []

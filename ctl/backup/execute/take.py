@@ -28,6 +28,7 @@ from ctl.backup.execute.fence import LEASE_MS, fenced
 from ctl.backup.execute.files import ChecksummedFile, new_directory
 from ctl.backup.plan.archive.following import data_primaries, is_shoal
 from ctl.backup.plan.backup import (
+    CLOCK_OF,
     COMPRESSION,
     KEPT_SETTINGS,
     UNSHARDED,
@@ -452,7 +453,7 @@ def _notes(snapshot: ClusterSnapshot, takers: list[ShardWriter]) -> list[str]:
     furthest = max(snapshot.slot_owners, key=lambda each: abs(offset_from_ctl_ms(each, step_ms)))
     if offset_ms := offset_from_ctl_ms(furthest, step_ms):
         notes.append(
-            f"The clock of {furthest.name} was {span(abs(offset_ms) / 1000)} "
+            f"{CLOCK_OF} {furthest.name} was {span(abs(offset_ms) / 1000)} "
             f"{'ahead of' if offset_ms > 0 else 'behind'} ctl's. Expiry times follow that node's clock."
         )
     if snapshot.failed:

@@ -32,6 +32,7 @@ ARCHIVED_UNTIL = "cluster-archived-until"
 """Shoal nodes that have this directive also send search definitions to an archiver."""
 COMPRESSION = "string-compression"
 MANIFEST = "manifest.json"
+CLOCK_OF = "The clock of"
 UNELECTED = "Confirmed writes may be missing"
 """How the notes of `unelected` start."""
 TYPE_DEFAULTS = (

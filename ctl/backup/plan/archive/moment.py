@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from ctl.backup.plan.archive.flushes import GROUP_WITHIN_MS, Flush
-from ctl.backup.plan.archive.index import ArchiveIndex
+from ctl.backup.plan.archive.index import GAP_MS, ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint, ShardState
 from ctl.backup.plan.archive.times import TimeRange, format_time, gaps_in, restorable_range
-from ctl.backup.plan.backup import slots_of, slots_text
+from ctl.backup.plan.backup import CLOCK_OF, Manifest, slots_of, slots_text
 from ctl.errors import CtlError
 from ctl.text import count, span
 from gossip.slots import SlotSet
@@ -36,9 +36,13 @@ def moment_at(checkpoint: Checkpoint, notes: tuple[str, ...]) -> Moment:
     return Moment(checkpoint.time_ms, checkpoint.shards, (line,), notes)
 
 
-def clock_notes(index: ArchiveIndex, time_ms: int, checkpoint: Checkpoint) -> tuple[str, ...]:
-    """Where the clock went back, only a checkpoint's own time is unambiguous. Raises CtlError for others."""
-    if not index.is_ambiguous(time_ms):
+def clock_notes(index: ArchiveIndex, time_ms: int, checkpoint: Checkpoint, next_ms: int) -> tuple[str, ...]:
+    """Where the clock went back, only a checkpoint's own time is unambiguous. Raises CtlError for others.
+
+    `next_ms` is the first checkpoint at or after `time_ms`. If that is misdated, it may really be earlier.
+    """
+    was_skipped = next_ms - checkpoint.time_ms > GAP_MS and index.is_ambiguous(next_ms)
+    if not (was_skipped or index.is_ambiguous(time_ms)):
         return ()
     if checkpoint.time_ms != time_ms:
         raise CtlError(
@@ -47,6 +51,15 @@ def clock_notes(index: ArchiveIndex, time_ms: int, checkpoint: Checkpoint) -> tu
             f"last checkpoint before that time is {format_time(checkpoint.time_ms)}.",
         )
     return ("The archiver's clock went back, so this time may differ from the real one.",)
+
+
+def skew_notes(manifest: Manifest) -> list[str]:
+    """Repeats what the starting backup says about the clocks."""
+    return [
+        f"Times in this archive follow the clock of the ctl that wrote it. {note}"
+        for note in manifest.notes
+        if note.startswith(CLOCK_OF)
+    ]
 
 
 def moment_before(flush: Flush, nearby: Sequence[Flush], now_ms: int, *, only_flushed: bool) -> Moment:

@@ -48,7 +48,12 @@ def test_times_that_the_clock_passed_twice_are_ambiguous() -> None:
     logged = [timeline.propose(shards, 1000 * second, 1) for second in (10, 11, 3600, 12, 13, 3700)]
     for each in logged:
         index = index.with_checkpoint(each)
-    assert clock_notes(index, 10_500, logged[0]) == clock_notes(index, 3_700_000, logged[-1]) == ()
-    assert clock_notes(index, logged[4].time_ms, logged[4])
-    with pytest.raises(CtlError, match="ambiguous"):
-        clock_notes(index, 13_000, logged[1])
+    assert (
+        clock_notes(index, 10_500, logged[0], 11_000)
+        == clock_notes(index, 3_700_000, logged[-1], 3_700_000)
+        == ()
+    )
+    assert clock_notes(index, logged[4].time_ms, logged[4], logged[4].time_ms)
+    for time_ms in (11_500, 13_000):  # while the clock was ahead, and after its correction
+        with pytest.raises(CtlError, match="ambiguous"):
+            clock_notes(index, time_ms, logged[1], logged[2].time_ms)
