@@ -13,12 +13,13 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sized
+from collections.abc import Collection, Iterable, Mapping, Sized
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from typing import Literal, NamedTuple
 
 from ctl.node_names import Identity, matching
+from ctl.pin import Pin
 from gossip.node_lines import NodeFields, parse_slots, split_reply
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
@@ -50,7 +51,8 @@ class Expected(NamedTuple):
 class Address(NamedTuple):
     """Where a node listens for clients.
 
-    An address that ctl has learned also says who is `expected` there. Comparisons ignore that.
+    An address that ctl has learned also says who is `expected` there, and one that the operator gave
+    has a `pin`. Comparisons ignore both.
     """
 
     host: str
@@ -58,6 +60,10 @@ class Address(NamedTuple):
 
     @property
     def expected(self) -> Expected | None:
+        return None
+
+    @property
+    def pin(self) -> Pin | None:
         return None
 
     def expecting(self, expected: Expected | None) -> Address:
@@ -87,6 +93,32 @@ class _LearnedAddress(Address):
     @property
     def expected(self) -> Expected | None:
         return self.who
+
+
+class _PinnedAddress(Address):
+    shared: Pin
+
+    @property
+    def pin(self) -> Pin:
+        return self.shared
+
+
+def pinned(addresses: Iterable[Address]) -> tuple[Address, ...]:
+    """The same addresses with one new pin, which the first look through any of them sets."""
+    pin, seeds = Pin(), tuple(_PinnedAddress(*address) for address in addresses)
+    for seed in seeds:
+        seed.shared = pin
+    return seeds
+
+
+def require_pinned(
+    seeds: Iterable[Address], answers: Iterable[Collection[str]], kind: str = "cluster"
+) -> None:
+    """Checks the IDs in the answers against the seeds' pin, if any. Raises OtherClusterError."""
+    for seed in seeds:
+        if seed.pin:
+            seed.pin.require(str(seed), answers, kind)
+            return
 
 
 @dataclass(slots=True)  # frozen instances are slow to create, and N nodes report N * N lines

@@ -42,6 +42,7 @@ from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
 from ctl.execute.journal import AUTOPILOT
 from ctl.execute.local.cluster import load
+from ctl.pin import Pin
 from ctl.plan.change import Change, Roster
 from ctl.render import json_output
 from ctl.render.console import say, stderr, stdout
@@ -92,17 +93,18 @@ def command(file: Path | None, grace_period: float | None, yes: bool, as_json: b
     is_pausing = options["pause"] or options["resume"]
     where, create_in = _locate(spec, options, may_create=not is_pausing)
     where = replace(where, compare=replica_comparison())
+    pin = Pin()  # also for the file's nodes, which are no seeds
 
     def autopilot(on_entry: Callable[[Entry], None]) -> Autopilot:
-        return Autopilot(where, source or spec, on_entry, create_in=create_in)
+        return Autopilot(where, source or spec, on_entry, create_in=create_in, pin=pin)
 
     if is_pausing:
         _set_paused(where, spec, paused=options["pause"], as_json=as_json)
     elif options["dry_run"]:
-        _show(_plan(where, spec, create_in), as_json=as_json)
+        _show(_plan(where, spec, create_in, pin), as_json=as_json)
     else:
         if not yes:
-            _ask(_plan(where, spec, create_in), once=options["once"], as_json=as_json)
+            _ask(_plan(where, spec, create_in, pin), once=options["once"], as_json=as_json)
         (_converge if options["once"] else _keep_running)(autopilot, as_json=as_json)
 
 
@@ -129,9 +131,9 @@ def _listed_in(spec: Spec, exported: Addresses) -> Addresses:
     return kept
 
 
-def _plan(where: ChangeTarget, spec: Spec, create_in: Path | None) -> list[Decision]:
+def _plan(where: ChangeTarget, spec: Spec, create_in: Path | None, pin: Pin) -> list[Decision]:
     if create_in is None:
-        return run(lambda: preview(where, spec))
+        return run(lambda: preview(where, spec, pin))
     title, reason = creation_texts(new_cluster(create_in, spec, where.credentials))
     return [Act(Change(AUTOPILOT, title, Roster(()), ()), reason)]
 

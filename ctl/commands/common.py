@@ -31,7 +31,7 @@ from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
 from ctl.render.console import say
 from ctl.render.program_name import as_typed
-from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot
+from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, pinned
 from ctl.text import one_line, without_urls
 
 DEFAULT_DIRECTORY = "data/shoal"
@@ -307,7 +307,7 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
     seeds = seeds_of(addr)
     given = credentials(user, password, seeds)
     if seeds:
-        return ClusterTarget(seeds, given, None)
+        return ClusterTarget(pinned(seeds), given, None)
     cluster = finished_cluster(directory)
     known = cluster.credentials
     if given.password:

@@ -27,6 +27,7 @@ from ctl.snapshot import (
     parse_cluster_nodes,
     parse_info,
     poll_period_s,
+    require_pinned,
 )
 from ctl.text import listed
 from node.resp.client import LinkError, Reply, ReplyError
@@ -97,11 +98,14 @@ async def gather(
     """The views of the seeds and of every node that they know, and that those know. A member is unreachable
     if another node answers at its address. For `patience_s` see `gather_only`.
 
-    Raises UnreachableError when none answers, or the seeds are in different clusters.
+    Raises UnreachableError when none answers, or the seeds are in different clusters or not in that of
+    their pin.
     """
     seeds = list(seeds)
     found = await _explore(fleet, seeds, patience_s, lambda address: address)
-    return _one_cluster(found, {seed.expected.id for seed in seeds if seed.expected})
+    cluster = _one_cluster(found, {seed.expected.id for seed in seeds if seed.expected})
+    require_pinned(seeds, (view.by_id for view in cluster.views))
+    return cluster
 
 
 async def survey(

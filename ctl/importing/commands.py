@@ -32,7 +32,7 @@ from ctl.importing.execute.dry_run import predict
 from ctl.importing.execute.files import import_files
 from ctl.importing.execute.live import LiveImport
 from ctl.importing.execute.preconditions import inspect_target
-from ctl.importing.execute.run import ImportOptions, inspect_server, run_import
+from ctl.importing.execute.run import ImportOptions, inspect_server, require_same_server, run_import
 from ctl.importing.plan import Mode, plan_reopening
 from ctl.render import json_output
 from ctl.render.console import say
@@ -116,6 +116,9 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
         show_dry_run(plan, partial(predict, order, origin), "import", as_json=as_json)
         return
     wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
+    if not options["yes"]:
+        with at_source(order.credentials):
+            run(lambda: require_same_server(order, origin))
     with show.transfer_progress(quiet=as_json) as on_progress:
         if order.follows:
             outcome = run(LiveImport(order, origin, on_progress, _notice).run, ends=ENDS)

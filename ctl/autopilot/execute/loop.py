@@ -36,6 +36,7 @@ from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet, as_ctl_errors, login_sta
 from ctl.execute.journal import AUTOPILOT, remove_stale
 from ctl.execute.local.cluster import load
 from ctl.execute.lock import LockedError, claimed
+from ctl.pin import Pin
 from ctl.plan.autopilot_status import Report, State
 from ctl.plan.change import Change, Start
 from ctl.plan.steps import Event, Note
@@ -70,13 +71,14 @@ class Autopilot:
         on_entry: Callable[[Entry], None],
         *,
         create_in: Path | None = None,
+        pin: Pin | None = None,
     ) -> None:
         self._where = where
         self._file = declared if isinstance(declared, SpecFile) else None
         self._spec = declared.spec if isinstance(declared, SpecFile) else declared
         self._on_entry = on_entry
         self._create_in = create_in
-        self._observer = Observer(where.seeds, DEFAULT_TIMEOUT_S)
+        self._observer = Observer(where.seeds, DEFAULT_TIMEOUT_S, pin)
         self._sampler = LoadSampler()
         self._history = History()
         self._snapshot = NO_NODES

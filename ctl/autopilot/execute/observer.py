@@ -24,6 +24,7 @@ from ctl.execute.local.membership import free_ports
 from ctl.execute.local.retired import retired_ports
 from ctl.execute.slots.move_step import open_slots
 from ctl.inspection import Inspection
+from ctl.pin import Pin
 from ctl.plan.clusters import clusters_in
 from ctl.snapshot import Address, ClusterSnapshot, other_node
 
@@ -38,8 +39,8 @@ class Observer:
     `seeds` are asked only while no member answers. A silent node is waited for `patience_s`, as in `gather`.
     """
 
-    def __init__(self, seeds: tuple[Address, ...], patience_s: float) -> None:
-        self._known: frozenset[str] = frozenset()
+    def __init__(self, seeds: tuple[Address, ...], patience_s: float, pin: Pin | None = None) -> None:
+        self._pin = pin or Pin()
         self._seeds = seeds
         self.patience_s = patience_s
         self._members: set[Address] = set()
@@ -78,8 +79,8 @@ class Observer:
             found = ClusterSnapshot((), dict.fromkeys(asked, "it is not running"))
         if local is not None:
             found = _without_strangers(found, local)
-        is_forming = not self._known and spec.shards is not None and is_half_formed(found)
-        cluster = None if is_forming else choose_cluster(clusters_in(found), self._known, declared)
+        is_forming = not self._pin.ids and spec.shards is not None and is_half_formed(found)
+        cluster = None if is_forming else choose_cluster(clusters_in(found), self._pin.ids, declared)
         if cluster is not None:
             self._follow(cluster)
         self._silent = {at: why for at, why in found.unreachable.items() if at not in self._members}
@@ -107,8 +108,8 @@ class Observer:
     def _follow(self, cluster: ClusterSnapshot) -> None:
         """Remembers the members. Nodes that do not serve may be out of date, so they only add to them."""
         if any(view.state_ok for view in cluster.views):
-            self._known, self._members = frozenset(), set()
-        self._known |= cluster.identities
+            self._pin.ids, self._members = frozenset(), set()
+        self._pin.ids |= cluster.identities
         self._is_in_contact = True
         lost = dict.fromkeys(self._lost)
         for member in cluster.members:
@@ -133,7 +134,7 @@ class Observer:
 
     def _with_local(self, observation: Observation, local: LocalCluster) -> Observation:
         stopped = [n for n in local.nodes if not (n.running or n.is_stopped) and local.has_files(n)]
-        retired = retired_ports(local, self._known) if stopped else set()
+        retired = retired_ports(local, self._pin.ids) if stopped else set()
         addresses = (Address(local.host, port) for port in free_ports(local))
         unused = (address for address in addresses if address not in self._members)
         return replace(

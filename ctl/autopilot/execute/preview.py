@@ -21,16 +21,17 @@ from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
 from ctl.execute.only_copy import require_other_copies
 from ctl.execute.slots.capacity import find_shortages
+from ctl.pin import Pin
 from ctl.plan.capacity import require_no_shortages
 from ctl.plan.change import Change
 from ctl.snapshot import ClusterSnapshot
 
 
-async def preview(where: ChangeTarget, spec: Spec) -> list[Decision]:
+async def preview(where: ChangeTarget, spec: Spec, pin: Pin) -> list[Decision]:
     """The decisions that would follow if every action succeeded. Raises CtlError."""
     sampler = LoadSampler()
     async with Fleet(where.credentials) as fleet:
-        observer = Observer(where.seeds, DEFAULT_TIMEOUT_S)
+        observer = Observer(where.seeds, DEFAULT_TIMEOUT_S, pin)
         observation = await observer.observe(fleet, spec, where.local, facts_age_s=0)
         snapshot = snapshot_of(observation)
         if stopped := stopped_by_operator(where.local, snapshot):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -17,7 +17,9 @@ from ctl.backup.render.page import backup_page
 from ctl.commands.common import ENDS, run
 from ctl.commands.report_files import write_pages
 from ctl.errors import EXIT_FAILED, CtlError, UsageError
+from ctl.pin import OtherClusterError
 from ctl.render.console import say, stdout
+from ctl.snapshot import pinned
 from ctl.text import json_text, span
 
 
@@ -35,7 +37,7 @@ def require_exact(manifest: Manifest, *, as_json: bool) -> None:
     )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class BackupLoop:
     """Takes one backup, or one every `every_s` seconds until Ctrl-C."""
 
@@ -62,6 +64,10 @@ class BackupLoop:
                     run(partial(retry_upload, self.schedule, self.every_s), ends=ENDS)
                 self._once()
                 wait_s, is_retry = due_in_s(self.schedule.folder, self.every_s), False
+            except OtherClusterError as error:
+                # All members may have been replaced since the last backup, so the backups must not end.
+                say(f"warning: {error.text}; the next backups are of that cluster", err=True)
+                self.ask, wait_s = replace(self.ask, seeds=pinned(self.ask.seeds)), 0
             except UsageError:
                 raise
             except CtlError as error:

@@ -24,6 +24,7 @@ from ctl.errors import UsageError
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.execute.local import watch_of
+from ctl.snapshot import pinned
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
@@ -113,7 +114,7 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
         # A sentinel without a password rejects AUTH with one argument, but accepts it with a user name.
         own = replace(own, user="default")
     if seeds:
-        return SentinelTarget(MonitoredPrimary(seeds, options["name"], given, own), None)
+        return SentinelTarget(MonitoredPrimary(pinned(seeds), options["name"], given, own), None)
     cluster = local_sentinels(options["directory"])
     require_created(cluster)
     if options["name"] not in (None, cluster.watched):

@@ -22,7 +22,7 @@ from ctl.sentinel.snapshot import (
     server_addresses,
     servers_of,
 )
-from ctl.snapshot import Address, Expected, parse_info
+from ctl.snapshot import Address, Expected, parse_info, require_pinned
 from node.resp.client import ConnectionLost, LinkError, Reply, ReplyError
 
 PROGRAM = "ctl sentinel"
@@ -88,7 +88,10 @@ class SentinelConnections:
     async def look_at_sentinels(self) -> tuple[tuple[SentinelView, ...], dict[Address, str]]:
         """The views of the reachable sentinels, and why others are not. Raises CtlError if none answers."""
         self._name = self._name or self.watch.name or await self._only_name()
-        return await self._ask_sentinels(self._name)
+        views, silent = await self._ask_sentinels(self._name)
+        peers = {peer["runid"] for view in views for peer in view.peers if peer.get("runid")}
+        require_pinned(self.watch.sentinels, [peers | {view.sentinel_id for view in views}], "deployment")
+        return views, silent
 
     async def _only_name(self) -> str:
         """The name of the only monitored primary. Raises UsageError if there are several."""

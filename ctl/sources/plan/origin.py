@@ -53,6 +53,7 @@ class DataSource:
     is_replica: bool = False
     is_keydb: bool = False
     is_stale: bool = False
+    server_ids: frozenset[str] = frozenset()  # run and replication IDs, of a standalone server
 
     @property
     def is_shoal_cluster(self) -> bool:
