@@ -6,6 +6,7 @@ only in memory. The functions return notes, and raise CtlError.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
@@ -131,13 +132,23 @@ def require_same_data(
         )
     if was_limited:
         raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
-    kept, before = lasting_keys(view.info), lasting_keys(former.info)
-    if 2 * kept < before - 1:
-        raise CtlError(
-            f"{view.address} restarted with {kept:,} of its {before:,} keys without a TTL, and may lack data",
-            "Unless clients have deleted them, restore them, and make the command keep the data files. "
-            "Then resume.",
-        )
+    for kept, before, keys in (
+        (lasting_keys(view.info), lasting_keys(former.info), "keys without a TTL"),
+        (view.key_count, _expected_keys(view.info, former.info), "keys"),
+    ):
+        if 2 * kept < before - 1:
+            raise CtlError(
+                f"{view.address} restarted with {kept:,} of its {before:,} {keys}, and may lack data",
+                "Unless they have expired or been deleted, restore them, and make the command keep the data "
+                "files. Then resume.",
+            )
+
+
+def _expected_keys(info: Mapping[str, str], former: Mapping[str, str]) -> int:
+    """The `former` keys, without the databases in which most may have expired. An avg_ttl of 0 is unknown."""
+    elapsed_ms = (int(info.get("server_time_usec", 0)) - int(former.get("server_time_usec", 0))) / 1000
+    databases = (re.match(r"keys=(\d+),.*avg_ttl=(\d+)", text) for text in former.values())
+    return sum(int(each[1]) for each in databases if each and not 0 < int(each[2]) < 2 * elapsed_ms)
 
 
 def _has_lost_keys(info: Mapping[str, str], former: Mapping[str, str]) -> bool:

@@ -93,3 +93,8 @@ def test_the_plan_warns_of_a_lower_limit_in_the_file(ctl: Any, upgrade: Upgrade,
 def test_a_command_that_loses_the_data_file_stops_the_upgrade(ctl: Any, upgrade: Upgrade, port: int) -> None:
     send(port, "SET b kept", "SET c kept")
     assert "0 of its 3 keys" in upgrade(f"$(rm {ctl.directory}/{port}/dump.rdb)")
+
+
+def test_lost_keys_with_a_long_ttl_stop_the_upgrade(ctl: Any, upgrade: Upgrade, port: int) -> None:
+    send(port, *(f"SET {key} kept EX 86400" for key in "abcdefgh"))
+    assert "may lack data" in upgrade(f"$(rm {ctl.directory}/{port}/dump.rdb)")
