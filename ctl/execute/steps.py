@@ -8,6 +8,7 @@ from dataclasses import replace
 import trio
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
+from ctl.execute.aof import NoAofError, await_aof
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.default_user import set_password
 from ctl.execute.durable import directives_for, write_alone
@@ -411,14 +412,14 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
     await (_set_back if backward else _set_all)(context, step, nodes)
     try:
         for member in nodes:
-            former = step.values if backward else step.before[member.node_id]
-            if _has_aof(wanted[member.node_id]) and not _has_aof(former):
-                await _await_aof(context, member)
-    except RevertedError as error:
+            address, is_new = _address_of(member), _has_aof(wanted[member.node_id])
+            if (is_new or step.rewrite) and not is_among(member, (SENTINELS,)):
+                await await_aof(context.fleet, address, context.say, is_new=is_new)
+    except NoAofError as error:
         if backward:
-            raise CtlError(error.text, "Its log says why.") from error
+            raise
         await _set_back(context, step, nodes)
-        raise
+        raise RevertedError(error.text, f"Nothing was changed. {error.hint}") from error
     if "requirepass" in step.values:
         with trio.CancelScope(shield=True):  # or no password would work on all nodes
             await _set_passwords(context, step, nodes, backward=backward)
@@ -437,25 +438,6 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
 
 def _has_aof(values: Mapping[str, str]) -> bool:
     return values.get("appendonly", "").lower() == "yes"
-
-
-async def _await_aof(context: ChangeContext, member: Member) -> None:
-    """Until its first rewrite ends, a node has no AOF or an outdated one, and its configuration file must not
-    make it start from that. Raises RevertedError if the rewrite fails; the caller reverts.
-    """
-    while True:
-        view = await view_of(context.fleet, _address_of(member))
-        busy = {name for name, value in view.info.items() if value == "1"}
-        is_scheduled = "aof_rewrite_scheduled" in busy
-        if not ("aof_rewrite_in_progress" in busy or (is_scheduled and "rdb_bgsave_in_progress" in busy)):
-            if view.info.get("aof_last_bgrewrite_status") == "err":
-                raise RevertedError(
-                    f"{member.name} cannot write its AOF", "Nothing was changed. Its log says why."
-                )
-            if not is_scheduled:
-                return
-        context.say(f"{member.name} is writing its AOF")
-        await pause_after([view])
 
 
 def _record_password(context: ChangeContext, password: str, restored: str) -> None:

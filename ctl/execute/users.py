@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.aof import await_aof
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
 from ctl.inspection import user_digest
@@ -102,7 +103,11 @@ async def save(fleet: Fleet, node: Address) -> None:
 
 
 async def rewrite_config(fleet: Fleet, node: Address, *, is_valkey: bool) -> None:
-    """Valkey would save import-mode, a temporary state, so a transaction hides it. Raises ReplyError."""
+    """Valkey would save import-mode, a temporary state, so a transaction hides it.
+
+    Raises ReplyError, LinkError and CtlError.
+    """
+    await await_aof(fleet, node)
     if not is_valkey or _value(await fleet.call(node, "CONFIG", "GET", "import-mode")) != "yes":
         await fleet.call(node, "CONFIG", "REWRITE")
         return

@@ -483,3 +483,16 @@ def test_a_plan_warns_of_a_limit_below_the_data(ctl: Any, create: Create) -> Non
     assert "evict keys" in ctl("set-config", "maxmemory", "2MB", "--dry-run")
     for limit in ("2gb", "0"):
         assert "!" not in ctl("set-config", "maxmemory", limit, "--dry-run")
+
+
+def test_no_setting_saves_appendonly_while_the_aof_is_missing(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--server", program("redis-server"))
+    [node] = ctl.cluster.nodes
+    resource.prlimit(node.process.pid, resource.RLIMIT_CORE, (0, 0))
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (200_000, 200_000))
+    send(port, f"SET large {secrets.token_hex(500_000)}", "CONFIG SET appendonly yes")
+    for setting in (("appendonly", "yes"), ("timeout", "77")):
+        assert "cannot write its AOF" in ctl("set-config", *setting, "--yes", status=1)
+    assert "appendonly yes" not in ctl.cluster.conf_path(node).read_text()
+    ctl("set-config", "appendonly", "no", "--yes")
+    send(port, "DEL large")
