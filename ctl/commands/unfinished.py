@@ -14,6 +14,7 @@ from ctl.plan.findings.unfinished import begun, left_open
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.snapshot import ClusterSnapshot
+from ctl.text import listed
 
 if TYPE_CHECKING:
     from ctl.commands.change import (
@@ -41,7 +42,12 @@ def find_unfinished(opts: ChangeOptions) -> UnfinishedChange | None:
         found = [each for each in found if each.path and each.path.name == opts.journal]
         if not found:
             raise CtlError(f"this cluster has no journal {opts.journal}", "Its change may be finished.")
-    return found[0] if found else leftover(snapshot)
+    if found:
+        return found[0]
+    silent = [member.name for member in snapshot.primaries if not member.reachable]
+    if silent and not (opts.has_sentinels or opts.as_json):
+        say(f"ctl: {listed(silent, 'does')} not answer, and may have open slots", err=True)
+    return leftover(snapshot)
 
 
 def unfinished_findings(local: LocalCluster | None, snapshot: ClusterSnapshot) -> list[Finding]:
@@ -57,5 +63,5 @@ def nothing_unfinished(opts: ChangeOptions) -> None:
     if opts.as_json:
         say(json_output.text({"done": False, "title": "nothing is unfinished"}))
     else:
-        open_slots = "" if opts.has_sentinels else ", and no slot is open"
+        open_slots = "" if opts.has_sentinels else ", and no slot is open on the nodes that answer"
         say(f"nothing is unfinished: there is no journal{open_slots}")

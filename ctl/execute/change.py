@@ -239,6 +239,8 @@ async def _go_on(
             if journal is None:
                 await require_begun(context.fleet, await context.look(), found.change.moves)
                 journal = Journal.create(where.journals[0], found.change)
+                for number in sorted(found.begun):  # the slots are open, even if this run is refused
+                    journal.begin(number)
             if found.change.restarts:
                 await where.require_successors(await context.look(), _left(found, direction), on_event)
             run = ChangeRunner(context, journal, found.change, on_event, found)

@@ -204,7 +204,7 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardS
         if not giver.reachable:
             raise NoAnswerError(
                 f"{giver.name} does not answer: {giver.reason}",
-                "Its slots would be missing. --from-replicas takes the data from replicas.",
+                "Its slots would be missing. A backup can take them from a replica, with --from-replicas.",
             )
         sources.append(ShardSource(primary, giver))
     return tuple(sources)

@@ -506,3 +506,21 @@ def test_fix_finds_hidden_keys_of_a_slot_without_an_owner(ctl: Any, create: Crea
     send(port, f"CLUSTER DELSLOTS {key_slot(b'a')}")
     ctl("fix", "--cover-uncovered", "--patience=0", "--yes")
     assert send(port + 1, "GET a") == "kept"
+
+
+def test_a_rollback_closes_the_slot_that_resume_has_refused(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    send(port + 1, "SETRANGE {a}large 3000000 x")
+    half_move(port + 1, port)
+    send(port, "CONFIG SET maxmemory 2mb")
+    assert "no room" in ctl("resume", status=1)
+    send(port, "CONFIG SET maxmemory 0")
+    ctl("rollback", "--yes")
+    assert (send(port, "DBSIZE"), send(port + 1, "DBSIZE")) == (0, 2)
+    assert "no slot is open" in ctl("resume")
+
+
+def test_nothing_is_claimed_about_a_silent_primary(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    ctl("stop", str(port + 1))
+    assert f"{port + 1} does not answer, and may have open slots" in ctl("resume")
