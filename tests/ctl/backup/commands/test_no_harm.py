@@ -88,6 +88,14 @@ def names(folder: Path) -> set[str]:
     return {each.name for each in series.read_all(folder)[0]}
 
 
+def test_a_backup_with_only_the_lock_is_empty(ctl: Any, source: Server, other: Server, folder: Path) -> None:
+    good = back_up(ctl, source, folder)
+    source.call("FLUSHALL")
+    source.call("SET", KEY, "another ctl")
+    back_up(ctl, source, folder, keep=1)
+    assert f"has 0 keys, but {good} has 1" in restore(ctl, other, folder, status=1)
+
+
 def test_a_check_that_is_itself_at_fault_costs_no_backup(
     ctl: Any, source: Server, folder: Path, store: Path
 ) -> None:
