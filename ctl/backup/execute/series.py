@@ -151,7 +151,13 @@ def record_check(directory: Path, failure: str, tested_at: str = "") -> BackupSt
     record = read_record(directory)
     if record.failure != PARTLY_REMOVED:
         record = record.after_check(failure, tested_at)
-        write_record(directory, record)
+        try:
+            write_record(directory, record)
+        except CtlError as error:
+            if not failure:
+                raise
+            hint = f"--list and restore do not know that yet: {error.text}. Fix that, and verify it again."
+            raise type(error)(f"{directory.name} is damaged: {failure}", hint) from error
     return record
 
 

@@ -116,8 +116,8 @@ class ObjectStore:
         """
         backup, manifest = folder / taken.name, taken.manifest
         size_bytes = max(shard.size_bytes for shard in manifest.shards)
-        has_room = _has_room(folder, size_bytes)
-        with partial_directory(backup) if has_room else scratch_directory(size_bytes) as directory:
+        fits = has_room(folder, size_bytes)
+        with partial_directory(backup) if fits else scratch_directory(size_bytes) as directory:
             await self._get_manifest(taken.store_name, directory, manifest)
             for shard in manifest.shards:
                 await self.get_file(taken.store_name, shard.file, path := directory / shard.file)
@@ -167,7 +167,7 @@ def scratch_directory(size_bytes: int = 0) -> Iterator[Path]:
     """Room for one file. A full disk needs uploads, and those need checks. Raises CtlError."""
     text, hint = "cannot check the store in TMPDIR", "Set it to a folder with room."
     for parent in (None, "/dev/shm"):
-        if _has_room(parent, size_bytes):
+        if has_room(parent, size_bytes):
             break
     else:
         raise DiskFullError(f"{text}: no space left on device", hint)
@@ -178,7 +178,7 @@ def scratch_directory(size_bytes: int = 0) -> Iterator[Path]:
         raise write_error(text, error, hint) from error
 
 
-def _has_room(directory: Path | str | None, size_bytes: int) -> bool:
+def has_room(directory: Path | str | None, size_bytes: int) -> bool:
     """None stands for TMPDIR."""
     with suppress(OSError):
         return shutil.disk_usage(directory or tempfile.gettempdir()).free >= size_bytes + SPARE_BYTES

@@ -24,7 +24,7 @@ from ctl.backup.execute.archive.writer import ArchiveSettings, ArchiveWriter, op
 from ctl.backup.execute.files import DiskFullError, read_manifest
 from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s, make_room, retry_upload
 from ctl.backup.execute.segments.folder import read_catalog, read_damage
-from ctl.backup.execute.series import locked, read_record
+from ctl.backup.execute.series import locked, read_all, read_record
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.checkpoints import InvalidRoundError
 from ctl.backup.plan.archive.clock import Round, RoundClock
@@ -48,6 +48,7 @@ ROUND_ATTEMPTS = 5
 STOP_S = 3.0
 """How long a stopping archiver waits for its last checkpoint."""
 MAKE_ROOM = "What was archived is intact. Free some space, or start it with lower --keep-… options."
+FREE_SPACE = "What was archived is intact. Free space for one more backup: only that lets older data go."
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +75,14 @@ async def archive(job: ArchiveJob, on_event: OnEvent, stop: trio.Event) -> None:
                 ours = _archived_cluster(folder, writer.last_checkpoint, writer.index, snapshot)
                 await Archiver(job, writer, ours, on_event).run(stop)
         except DiskFullError as error:
-            if not await _make_room(job, warn):
-                raise CtlError(error.text, MAKE_ROOM) from error
+            try:
+                has_room = await _make_room(job, warn)
+            except CtlError as other:
+                text = f"{error.text}, and no room can be made: {other.text}"
+                raise CtlError(text, other.hint, status=other.status) from other
+            if not has_room:
+                can_prune = len(read_all(folder)[0]) > 1
+                raise CtlError(error.text, MAKE_ROOM if can_prune else FREE_SPACE) from error
         else:
             on_event(Stopped(writer.last_checkpoint.time_ms if writer.last_checkpoint else None))
             if writer.is_store_behind:

@@ -29,7 +29,7 @@ from ctl.backup.execute.segments.folder import (
 )
 from ctl.backup.execute.segments.stored_index import latest_catalog, require_latest, unless_absent
 from ctl.backup.execute.series import read_record
-from ctl.backup.execute.store import HINTS, FetchError, ObjectStore
+from ctl.backup.execute.store import HINTS, FetchError, ObjectStore, has_room
 from ctl.backup.plan.archive.catalog import ArchiveCatalog, is_archive_name, is_file_name
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, StartingPoint
 from ctl.backup.plan.archive.records import Checkpoint, Record
@@ -121,8 +121,8 @@ class _Copies:
 
     def __init__(self, folder: Path, store: ObjectStore, stack: ExitStack) -> None:
         self._folder, self._store, self._stack = folder, store, stack
-        self._locks: dict[Path, trio.Lock] = defaultdict(trio.Lock)
-        self._complete: set[Path] = set()
+        self._locks: dict[tuple[str, str], trio.Lock] = defaultdict(trio.Lock)
+        self._complete: dict[tuple[str, str], Path] = {}
 
     @cached_property
     def _directory(self) -> Path:
@@ -130,38 +130,51 @@ class _Copies:
         for beside in (self._folder / CHANGES, self._folder.absolute().parent / CHANGES):
             with suppress(CtlError):  # missing or read-only
                 return self._stack.enter_context(partial_directory(beside))
+        return self._temporary
+
+    @cached_property
+    def _temporary(self) -> Path:
         return Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-archive-")))
 
-    def _path(self, name: str, file: str) -> Path:
+    def _path(self, directory: Path, name: str, file: str) -> Path:
         with writing(self._folder):
-            (self._directory / name).mkdir(mode=0o700, exist_ok=True)
-        return self._directory.absolute() / name / file
+            (directory / name).mkdir(mode=0o700, exist_ok=True)
+        return directory.absolute() / name / file
 
     async def fetch(self, name: str, file: str) -> Path:
         if not self._store.fetch:
             raise NotFetchedError(f"{name}/{file} is in a store", HINTS["fetch"])
-        path = self._path(name, file)
-        async with self._locks[path]:
-            if path not in self._complete:
-                path.unlink(missing_ok=True)
-                await self._store.get_file(name, file, path)
-                self._complete.add(path)
-        return path
+        async with self._locks[name, file]:
+            if (name, file) not in self._complete:
+                try:
+                    await self._fetch_into(self._directory, name, file)
+                except CtlError:
+                    if has_room(self._directory, 0) or not has_room(None, 0):
+                        raise
+                    (self._directory / name / file).unlink(missing_ok=True)
+                    await self._fetch_into(self._temporary, name, file)
+            return self._complete[name, file]
+
+    async def _fetch_into(self, directory: Path, name: str, file: str) -> None:
+        path = self._path(directory, name, file)
+        path.unlink(missing_ok=True)
+        await self._store.get_file(name, file, path)
+        self._complete[name, file] = path
 
     async def fetch_again(self, name: str, file: str) -> Path:
-        self._complete.discard(self._path(name, file))
+        self._complete.pop((name, file), None)
         return await self.fetch(name, file)
 
     def pin(self, path: Path) -> Path | None:
         """A name for a local file that stays valid if the archiver drops it; None if it is gone already."""
-        link = self._path(f"local-{path.parent.name}", path.name)
+        link = self._path(self._directory, f"local-{path.parent.name}", path.name)
         with suppress(OSError):  # linked before, gone, or no hard link is possible
             os.link(path, link)
         return next((each for each in (link, path) if each.exists()), None)
 
     def discard(self) -> None:
         while self._complete:
-            self._complete.pop().unlink(missing_ok=True)
+            self._complete.popitem()[1].unlink(missing_ok=True)
 
 
 class Archive:

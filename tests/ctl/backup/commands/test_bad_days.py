@@ -163,6 +163,48 @@ def test_a_disk_without_room_to_record_an_upload_is_pruned(
     assert [back_up(ctl, source, folder, "--keep-last", "1", "--store-with", "true")] == names(folder)
 
 
+def test_a_full_disk_hides_no_damage(
+    ctl: Any, source: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    name = back_up(ctl, source, folder := tmp_path / "backups", "--keep-last", "9")
+    with (folder / name / "shard-00.rdb").open("r+b") as file:
+        file.write(b"damage")
+    limit_disk(monkeypatch, folder, 0)
+    for where in (folder, folder / name):
+        assert f"{name} is damaged" in ctl("backup", "--verify", str(where), status=1)
+
+
+def test_stored_changes_are_restored_from_a_full_disk(
+    ctl: Any, source: Server, target: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder, stored, usage = (
+        tmp_path / "backups",
+        f"{tmp_path}/store/$BACKUP_NAME",
+        shutil.disk_usage(tmp_path),
+    )
+    source.call("SET", "key", "value")
+    fetch = f"cp {stored} $BACKUP_FILE"
+    store = (f"--store-with=install -D $BACKUP_FILE {stored}", f"--fetch-with={fetch}")
+    with Archiver(folder, "--addr", source.address, *store) as running:
+        wait_until(lambda: any(each.record.stored for each in series.read_all(folder)[0]))
+        assert running.stop() == 0
+    full = usage._replace(free=0)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: full if folder in Path(path).parents else usage)
+    elsewhere = f"case $BACKUP_FILE in {folder}/*) exit 1;; esac; {fetch}"
+    restore(ctl, target, folder, "--at", "latest", "--fetch-with", elsewhere)
+    assert target.call("GET", "key") == b"value"
+
+
+def test_an_archiver_with_one_backup_asks_for_space(
+    ctl: Any, source: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    back_up(ctl, source, folder := tmp_path / "backups", "--keep-last", "9")
+    limit_disk(monkeypatch, folder, -1)
+    follow = ("backup", str(folder), "--follow", "--addr", source.address)
+    assert "one more backup" in ctl(*follow, status=1)
+    assert "no space" in ctl(*follow, "--store-with=false", "--fetch-with=false", status=1)
+
+
 def archive_while(
     node: Server,
     folder: Path,
