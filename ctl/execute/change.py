@@ -34,7 +34,7 @@ from ctl.execute.lock import locked, require_unlocked
 from ctl.execute.only_copy import require_other_copies, require_other_libraries
 from ctl.execute.settings import current_settings
 from ctl.execute.slots.capacity import find_shortages
-from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
+from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove, open_slots
 from ctl.execute.slots.slot_move import agreed
 from ctl.execute.slots.targets import require_begun
 from ctl.execute.successors import CompareReplica, SuccessorCheck, successors
@@ -449,12 +449,18 @@ class ChangeRunner:
         left = movers.left(await self._context.look(), [each.move for each in moves])
         title = f"move {count(left, 'slot')}" + (" back" if backward else "")
         started = self._begin([each.number for each in moves], title)
+        sources = {each.move.source for each in moves} if backward else set()
+        restore_roles = partial(steps.restore_roles, self._context, sources)
         if backward:
-            await steps.restore_roles(self._context, {each.move.source for each in moves})
+            await restore_roles()
             snapshot = await self._context.look()
             back = movers.remaining(snapshot, [each.move for each in moves])
             await require_other_libraries(self._context.fleet, snapshot, back)
-        await movers.run(moves, self._journal.slots, self._journal.done)
+            # Open slots go to their targets first, which demotes a source that has no others.
+            opened = open_slots(snapshot)
+            ahead = [Move(each.target, each.source, slots) for each in back if (slots := each.slots & opened)]
+            await require_other_libraries(self._context.fleet, snapshot, ahead)
+        await movers.run(moves, self._journal.slots, self._journal.done, restore_roles)
         self._on_event(StageDone(title, _ms_since(started)))
 
     def _begin(self, numbers: Sequence[int], title: str) -> float:

@@ -11,7 +11,7 @@ In a large cluster only its two shards are asked then, and the others once, at t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -137,6 +137,7 @@ class MoverSelector:
         moves: Sequence[NumberedMove],
         on_group: Callable[[int, Sequence[int]], None],
         on_done: Callable[[int], None],
+        on_recovered: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
     ) -> None:
         """Runs all moves, concurrently for different sources. Raises CtlError."""
         self._at_start = await self._context.look()
@@ -178,6 +179,7 @@ class MoverSelector:
 
         if self._resumed:  # first, because one move's open slots would stop another's atomic migration
             await concurrently(partial(recover, queue) for queue in by_giver.values())
+            await on_recovered()
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
 
     async def _recover(self, completer: KeyMover, move: Move, on_group: OnGroup) -> None:

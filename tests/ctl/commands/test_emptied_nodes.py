@@ -91,3 +91,16 @@ def test_fix_empties_no_node_with_the_only_copy_of_a_library(ctl: Any, create: C
         assert "function library one" in ctl("fix", "--yes", status=1)
         ctl("call", f"--node={port}", "FUNCTION", "LOAD", "REPLACE", code)
     ctl("fix", "--yes")
+
+
+def test_a_rollback_of_the_last_slot_keeps_the_library_and_the_role(ctl: Any, create: Create) -> None:
+    port, reshard = with_empty_primary(ctl, create)
+    ctl(*reshard)
+    ctl("call", f"--node={port + 1}", "FUNCTION", "LOAD", LIBRARY)
+    send(port, f"CLUSTER SETSLOT 0 IMPORTING {send(port + 1, 'CLUSTER MYID')}")
+    send(port + 1, f"CLUSTER SETSLOT 0 MIGRATING {send(port, 'CLUSTER MYID')}")
+    assert "function library one" in ctl("rollback", "--yes", status=1)
+    ctl("call", f"--node={port}", "FUNCTION", "LOAD", LIBRARY)
+    ctl("rollback", "--yes")
+    assert send(port + 1, "INFO")["role"] == "master"
+    assert send(port + 1, "FUNCTION LIST")
