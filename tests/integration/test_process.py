@@ -240,7 +240,7 @@ class TestEnd:
         resource.prlimit(node.process.pid, resource.RLIMIT_AS, (size_bytes + (64 << 20),) * 2)
         written = 0
         try:
-            while client.call("SET", f"k{written}", "v" * 100_000) == b"OK":
+            while client.call("SET", f"k{written}", "v" * 30_000) == b"OK":  # over 64 KB could be refused
                 written += 1
         except (OSError, EOFError):
             pass
