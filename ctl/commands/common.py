@@ -307,6 +307,7 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
     seeds = seeds_of(addr)
     given = credentials(user, password, seeds)
     if seeds:
+        _warn_of_ignored_directory(directory)
         return ClusterTarget(pinned(seeds), given, None)
     cluster = finished_cluster(directory)
     known = cluster.credentials
@@ -315,6 +316,20 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
     # A rediss:// URL of a node names no certificates, so the recorded ones stay.
     tls = given.tls if click.get_current_context().meta[TLS]["on"] else known.tls or given.tls
     return ClusterTarget(cluster.seeds(cluster.nodes), replace(known, tls=tls), cluster)
+
+
+def _warn_of_ignored_directory(directory: Path) -> None:
+    """Only if it was given in the same way as the address, so that neither is more explicit."""
+    ctx = click.get_current_context()
+    is_tie = ctx.get_parameter_source("addr") == ctx.get_parameter_source("directory")
+    if is_tie and not ctx.meta.get(ADDRESSES) and directory.is_dir():
+        ignored, used = ("--dir", "--addr") if is_typed("addr") else ("SHOAL_DIR", "SHOAL_ADDR")
+        say(f"{ignored} is ignored, because {used} selects the cluster.", err=True)
+
+
+def needs_directory() -> bool:
+    """Whether later commands reach this one's local cluster only with --dir."""
+    return is_typed("directory") or bool(os.environ.get("SHOAL_ADDR"))
 
 
 def seeds_of(addr: Addresses | None) -> Addresses:
@@ -356,6 +371,8 @@ def any_local_cluster(directory: Path) -> LocalCluster:
             f"{directory} holds {cluster.kind}, not a cluster",
             f"Its commands start with `{cluster.program}`; drills take --sentinel.",
         )
+    if os.environ.get("SHOAL_ADDR"):
+        say(f"SHOAL_ADDR is ignored. Later commands need --dir {shlex.quote(str(directory))}", err=True)
     return cluster
 
 

@@ -20,6 +20,7 @@ from ctl.commands.common import (
     credentials_options,
     directory_option,
     json_option,
+    needs_directory,
     run,
     yes_option,
 )
@@ -178,8 +179,7 @@ def command(
     spec = replace(spec, node_count=spec.node_count + opts.witness, voters=voters, witness=opts.witness)
     if local_options["write_alone"]:
         check_write_alone(spec.node_count, durable=local_options["durable"], voters=voters)
-    named = ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE
-    _make_local(spec, opts, named=named)
+    _make_local(spec, opts, named=needs_directory())
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,7 @@ def show_local(
 ) -> None:
     """Shows a new local cluster and how to use it.
 
-    `named`: --dir was given, so later verbs need it too.
+    `named`: later verbs need --dir.
     """
     if as_json:
         say(json_output.text({**json_output.cluster(snapshot), "directory": str(directory), "notes": notes}))

@@ -74,3 +74,12 @@ def test_destroy_spares_a_cluster_created_during_its_question(
     monkeypatch.setattr("ctl.commands.destroy.confirm", recreate)
     assert "no longer holds" in ctl("destroy", status=1)
     ctl("status")
+
+
+def test_an_exported_address_beside_a_local_cluster_is_pointed_out(ctl: Any, node: Server, free_run) -> None:
+    line = f"create --nodes 1 --replicas 0 --base-port {free_run(1)}"
+    assert "ctl shell --dir" in ctl(*line.split(), SHOAL_ADDR=node.address)
+    assert "SHOAL_DIR is ignored" in ctl("status", SHOAL_ADDR=node.address)
+    assert "--dir is ignored" in ctl("status", "--addr", node.address, "--dir", str(ctl.directory))
+    assert "ignored" not in ctl("status", "--addr", node.address)
+    assert "SHOAL_ADDR is ignored" in ctl("stop", SHOAL_ADDR=node.address)
