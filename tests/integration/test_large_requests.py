@@ -589,6 +589,7 @@ def test_a_consumer_that_asks_for_few_entries_gets_them_when_memory_is_short(cro
     "write",
     [
         "'RPUSH', 'k', v",
+        "unpack(i <= 200 and {'RPUSH', 'k', v:rep(100)} or {'PING'})",
         "'SADD', 'k', v",
         "'ZADD', 'k', i, v",
         "'HSETEX', 'k', 'EX', 9000 + i, 'FIELDS', 1, i, v",

@@ -84,7 +84,9 @@ cdef bint read_string(Input* data, Buffer* capacity, Text* text) noexcept nogil:
 
 
 cdef bint skip_bytes(Input* data, uint64_t count, uint64_t each) noexcept nogil:
-    if count > STRING_BYTES_MAX or not has(data, count * each):
+    if count > STRING_BYTES_MAX:
+        return reply_error(data, b"a string that is too long")
+    if not has(data, count * each):
         return False
     data.at += count * each
     return True

@@ -30,6 +30,7 @@ cdef enum:
     LIST_ZIPLIST = 10
     LIST_ZIPLISTS = 14
     LIST_NODES = 18
+    LOAD_STEP_BYTES = 256 << 10
 
     # Kinds of nodes
     LONG_STRING = 1
@@ -222,8 +223,8 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
             data.at, value.bytes.size = start, 0
         value.draft = &new_list(limits.list_depth).head
     big = <BigList*> value.draft
-    stop = big.count + STEP_ELEMENTS
-    while value.left and (big.count < stop or not value.in_steps):
+    start, stop = data.at, big.count + STEP_ELEMENTS
+    while value.left and (not value.in_steps or (big.count < stop and data.at - start < LOAD_STEP_BYTES)):
         if (value.in_steps and not _is_complete(data, code, 1)) or not _read_node(data, code, value):
             return False
         value.left -= 1

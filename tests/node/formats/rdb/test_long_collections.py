@@ -11,6 +11,7 @@ from node.formats.rdb.errors import RdbError
 from node.formats.rdb.value import dump_payload
 from shoal.testing import Node
 
+HUGE_LENGTHS = b"\x81" * 30
 FILL = """
 for i = 1, 3000 do
     local text = redis.sha1hex(i)
@@ -68,5 +69,5 @@ def test_damage_has_the_same_effect(image: bytes) -> None:
     for _ in range(40):
         at = rng.randrange(len(image))
         assert outcome(image[:at], 9000, streams=True) is None
-        damaged = image[:at] + rng.randbytes(30) + image[at + 30 :]
+        damaged = image[:at] + rng.choice([rng.randbytes(30), HUGE_LENGTHS]) + image[at + 30 :]
         assert outcome(damaged, 9000, streams=True) == outcome(damaged, len(image), streams=False)
