@@ -56,6 +56,7 @@ from ctl.backup.plan.series import (
 from ctl.errors import CtlError, StoppedByUserError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import gather
+from ctl.pin import OtherClusterError
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
@@ -278,7 +279,10 @@ async def _notify_nodes(ask: BackupRequest, manifest: Manifest, max_age_s: float
             except LinkError:
                 return  # this node is down; the others have the record
 
-        snapshot = await gather(fleet, ask.seeds)
+        try:
+            snapshot = await gather(fleet, ask.seeds)
+        except OtherClusterError as error:
+            return [f"The nodes have not recorded the backup: {error.text}."]
         ours = (view for view in snapshot.views if view.myself.node_id in manifest.nodes)
         await concurrently(partial(notify, view.address) for view in ours)
     return refusals
