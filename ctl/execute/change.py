@@ -408,7 +408,9 @@ class ChangeRunner:
         snapshot = await self._context.look()
         moves = self._movers(backward=backward).remaining(snapshot, [s for s in left if isinstance(s, Move)])
         others = [step for step in left if not isinstance(step, Move)]
-        require_no_shortages(await find_shortages(self._context.fleet, snapshot, [*moves, *others]))
+        require_no_shortages(
+            await find_shortages(self._context.fleet, snapshot, [*moves, *others], backward=backward)
+        )
 
     async def _expect(self, left: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Sets the number of slots that a resumed run still has to move; some are already in place."""

@@ -20,7 +20,6 @@ from ctl.snapshot import (
     ClusterSnapshot,
     Member,
     NodeView,
-    keys_by_database,
     lasting_keys,
     server_name,
 )
@@ -129,20 +128,29 @@ def eviction_risk(replica: Member, primary: Member) -> str:
     if not own.evicts or own.used_bytes <= room_bytes:
         return ""
     return (
-        f"{replica.name} would evict keys that its primary keeps: they need {size(own.used_bytes)}, "
-        f"and its maxmemory is {size(own.limit_bytes)} ({own.policy})"
+        f"{replica.name} would evict keys that its primary keeps, now or after a few writes: "
+        f"they need {size(own.used_bytes)}, and its maxmemory is {size(own.limit_bytes)} ({own.policy})"
     )
 
 
 def _lost_protection(source: NodeView, target: Capacity) -> str:
-    """A message if the target may evict from a database that the source protects, and has keys in."""
-    protected = Capacity.of(source.address, source.info).protected.intersection(keys_by_database(source.info))
+    """A message if the target may evict from a database that the source protects."""
+    protected = Capacity.of(source.address, source.info).protected
     if not target.evicts or protected <= target.protected:
         return ""
     return (
         f"{target.address} would evict keys of database {min(protected - target.protected)}: "
         f"it needs the maxmemory-protected-databases of {source.address}"
     )
+
+
+def require_protection(snapshot: ClusterSnapshot, moves: Iterable[Move]) -> None:
+    """Raises PlanError if a move would expose protected keys to eviction."""
+    for move in moves:
+        source = snapshot.member(move.source)
+        for capacity in limited_nodes(snapshot, move.target):
+            if source and source.view and (exposed := _lost_protection(source.view, capacity)):
+                raise PlanError(exposed, "Give all nodes the same value first: `ctl cluster set-config`.")
 
 
 def shortages(
@@ -156,9 +164,6 @@ def shortages(
         for capacity in limited_nodes(snapshot, target):
             if shortage := capacity.shortage(sum(_size_on(snapshot, capacity, move) for move in some)):
                 yield shortage
-            for source in map(snapshot.member, sorted({move.source for move in some})):
-                if source and source.view and (exposed := _lost_protection(source.view, capacity)):
-                    yield exposed
     for view, primary in replicas:
         member = snapshot.member(primary)
         if member is None or member.view is None:

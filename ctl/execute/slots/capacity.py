@@ -12,7 +12,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.gather import view_of
 from ctl.execute.slots.estimate import costs_of
 from ctl.execute.slots.slot_move import Command
-from ctl.plan.capacity import REMEDY, Capacity, limited_nodes, shortages
+from ctl.plan.capacity import REMEDY, Capacity, limited_nodes, require_protection, shortages
 from ctl.plan.change import Attach, Move, Step
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_info
 from ctl.text import count
@@ -30,14 +30,22 @@ MARGIN_BYTES = 256 << 10
 """Stays free, since INFO lags behind and connections take memory too."""
 RESCUE_BEGINS_S, RESCUE_MAX_S, RESCUE_POLL_S = 0.5, 60.0, 0.1
 """A nearly full node that compresses strings looks for a better dictionary."""
+MOVE_REMEDY = (
+    "Raise maxmemory there. A rollback needs that too, since it first finishes the open slots. "
+    "For a cache, --ignore-maxmemory goes on anyway, and the node evicts keys."
+)
 _LONG_STRING = b"\x00\x80"  # begins a payload: the type, and a length of 32 bits, so it is not compressed
 
 
-async def find_shortages(fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[str]:
+async def find_shortages(
+    fleet: Fleet, snapshot: ClusterSnapshot, steps: Sequence[Step], *, backward: bool = False
+) -> list[str]:
     """A sentence for each node that lacks capacity for what `steps` give it. Moves without a size are
-    measured if their target has a limit. Raises CtlError.
+    measured if their target has a limit. Raises CtlError, also for a lack of protection unless `backward`.
     """
     moves = [step for step in steps if isinstance(step, Move)]
+    if not backward:
+        require_protection(snapshot, moves)
     unmeasured = [move for move in moves if move.size_bytes is None and limited_nodes(snapshot, move.target)]
     moves += (await costs_of(fleet, snapshot, unmeasured)).moves
     replicas = [
@@ -109,7 +117,7 @@ class EvictionWatch:
             return None
         capacity = replace(capacity, used_bytes=capacity.used_bytes + MARGIN_BYTES)
         if shortage := capacity.shortage(size_bytes):
-            raise CtlError(shortage, REMEDY)
+            raise CtlError(shortage, MOVE_REMEDY)
         return capacity.limit_bytes - capacity.used_bytes
 
     async def _capacity_for(self, node: Address, size_bytes: int) -> Capacity | None:

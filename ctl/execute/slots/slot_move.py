@@ -364,6 +364,7 @@ class KeyMover:
         shares = [batches[lane::lanes] for lane in range(lanes)]
         await concurrently(partial(one, lane, share) for lane, share in enumerate(shares) if share)
         if failures:
+            await self._room_for(route, 0)  # a target may have evicted all its keys before it refused
             raise failures[0]
         return errors, count
 

@@ -99,7 +99,8 @@ def test_protected_keys_move_only_to_a_node_that_protects_them(ctl: Any, free_ru
     ctl("set-config", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru", "--yes")
     Redis(port=port).config_set("maxmemory-protected-databases", "0")
     Redis(port=port).set("{b}job", 1)
-    assert "would evict keys of database 0" in ctl("remove-node", str(port), "--yes", status=1)
+    for option in ("--dry-run", "--ignore-maxmemory"):
+        assert "would evict keys of database 0" in ctl("remove-node", str(port), "--yes", option, status=1)
     ctl("set-config", "maxmemory-protected-databases", "0", "--yes")
     ctl("remove-node", str(port), "--yes")
 
