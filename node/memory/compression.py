@@ -90,7 +90,8 @@ class Compression:
         self._mode = Mode.OFF
         self._is_forced = self._is_pressed = self._has_loaded = False
         self._is_near_limit = self._is_tight = False
-        self._is_hinted = self._is_borrowed = False
+        self._is_hinted = self._is_borrowed = self._has_been_on = False
+        self.is_repacking = False  # eviction is compressing the edited strings of a copy
         self._rescue_bytes: float | None = None  # during a rescue, the excess that is tolerated
         self._rescued_until = loaded_bytes()  # only strings that are loaded beyond this earn another rescue
         self._evicted_before = 0  # keys, when the node last had room
@@ -131,6 +132,7 @@ class Compression:
         else:
             self._mode, self._is_pressed, self._changes_seen = Mode.OFF, False, -1
             self._cycle = self._rescue_bytes = None
+        self._has_been_on |= self.is_on
         set_mode(self._mode, len(self._databases))
 
     # Hints. The first two methods are those of `node.persistence.snapshot.AuxData`.
@@ -150,7 +152,7 @@ class Compression:
 
     def hint_self(self) -> None:
         """Call at a promotion: the former primary may have compressed more strings than this node."""
-        self._is_hinted |= self._may_hold_strings()
+        self._is_hinted |= self._has_been_on
 
     def _may_hold_strings(self) -> bool:
         return bool(self._mode or dictionaries.totals()[0])
@@ -167,7 +169,8 @@ class Compression:
 
     def _has_settled(self) -> bool:
         """Whether borrowing can end: a cycle has run since the load, and its keys have been indexed."""
-        return self._is_borrowed and not self._cycle and self._changes_seen >= 0 and not self._is_indexing()
+        is_done = not self._cycle and self._changes_seen >= 0 and not self.is_repacking
+        return self._is_borrowed and is_done and not self._is_indexing()
 
     # For eviction
 

@@ -14,6 +14,7 @@ from node.dataset.changes import Changes
 from node.dispatch.effects import first_use_bytes
 
 USE_BYTES = 4  # of a key's LRU/LFU data
+_READERS_BYTES = 2 << 20  # for the connections and first commands of clients that return during a scan
 _SPARE_BYTES = 64 << 20  # of the machine's or container's memory
 
 
@@ -69,7 +70,8 @@ class DeferredEntries:
     `data_bytes` is the allocators' total, less the memory that does not count for other reasons.
     """
 
-    def __init__(self, indexes: IndexProgress, data_bytes: Callable[[], int]) -> None:
+    def __init__(self, indexes: IndexProgress, changes: Changes, data_bytes: Callable[[], int]) -> None:
+        self._changes, self._change_count = changes, 0
         self._indexes = indexes
         self._data_bytes = data_bytes
         self.is_growing = False
@@ -93,11 +95,13 @@ class DeferredEntries:
         if not self.is_growing:
             self._old_bytes = None if old_bytes is None else old_bytes - self.size_bytes
         self.is_growing, self._initial_bytes = True, self._other_bytes()
+        self._change_count = self._changes.total
 
     def grow(self, over_bytes: int, error_bytes: int) -> None:
         """Defers an excess as far as new entries explain it. Their size may be off by `error_bytes`."""
         self.is_growing = self._indexes.is_indexing()
-        over_bytes -= max(self._other_bytes() - self._initial_bytes, 0)
+        if self._changes.total != self._change_count:
+            over_bytes -= max(self._other_bytes() - self._initial_bytes - _READERS_BYTES, 0)
         if over_bytes <= 0:
             return
         live_bytes = max(self._indexes.live_bytes(), 0)

@@ -144,7 +144,7 @@ class Eviction:
         self._log = context.log
         self._stats = context.stats
         self._uses = DeferredUses(context.changes)
-        self._entries = DeferredEntries(indexes, self._data_bytes)
+        self._entries = DeferredEntries(indexes, context.changes, self._data_bytes)
         self._server_state = context.server_state
         self._lazyfree = lazyfree
         self._watch = watch
@@ -172,7 +172,7 @@ class Eviction:
         self._databases = context.databases
         self._is_new_copy = True
         self._compaction: Iterator[bool] | None = self._compact()
-        self._repacking: Iterator[bool] = iter(())
+        self._repacking: Iterator[bool] | None = None
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
@@ -211,13 +211,15 @@ class Eviction:
         """Call after a load or a change of role."""
         self._is_new_copy = True
         self._compaction = self._compact()
+        self._end_repacking()
         self.start_afresh()
 
     def _follow_limit(self, limit_bytes: int) -> None:
         if 0 < self._limit_bytes <= limit_bytes:
             self._uses.count(self._entries.count(limit_bytes - self._limit_bytes))
         else:
-            self._is_new_copy, self._repacking = False, iter(())
+            self._is_new_copy = False
+            self._end_repacking()
             self._uses.count_all()
             self._entries.count_all()
         self._set_limit(limit_bytes)
@@ -348,6 +350,8 @@ class Eviction:
             self._entries.count_all()
         elif self._entries.size_bytes:
             self._entries.shrink()
+        if self._compression.is_repacking and self.is_allowed():
+            self._repack_some()
         if self._compaction is not None and self.is_allowed():
             if next(self._compaction, False):
                 self._go_on_soon()
@@ -382,7 +386,7 @@ class Eviction:
         self._is_new_copy = False
         self._compression.hint_self()
         self._watch.measure()
-        self._repacking = self._repack() if any(each.count for each in self._databases) else iter(())
+        self._repacking = self._repack() if any(each.count for each in self._databases) else None
         over_bytes = self._over_bytes(self.not_counted_bytes())
         uses_bytes = USE_BYTES * sum(each.count for each in self._databases)
         if self._accesses.usage() and 0 < over_bytes <= uses_bytes:
@@ -414,7 +418,7 @@ class Eviction:
         """
         if not self._evicts or self._left_bytes or not self._lazyfree.is_idle or not self.is_allowed():
             return None
-        if self._is_new_copy or self._compaction is not None or self._counted_dead_bytes():
+        if self._is_new_copy or self._compaction or self._repacking or self._counted_dead_bytes():
             return None
         if self._entries.is_growing or self._entries.size_bytes or self._indexes.dropped_bytes():
             return None
@@ -467,8 +471,7 @@ class Eviction:
             return True
         if self._compaction is not None or self._free_dropped_indexes(not_counted_bytes):
             return True
-        if next(self._repacking, False):
-            self._go_on_soon()
+        if self._compression.is_repacking or self._repack_some():
             return True
         over_bytes = self._over_bytes(not_counted_bytes)
         growth_bytes = over_bytes - self._left_bytes
@@ -512,6 +515,18 @@ class Eviction:
             self._watch.measure()  # stems are small objects
         self._go_on_soon()
         return over_bytes
+
+    def _repack_some(self) -> bool:
+        """Returns whether more is left. The first excess begins the work, and `relieve` continues it."""
+        if self._repacking is not None and next(self._repacking, False):
+            self._compression.is_repacking = True
+            self._go_on_soon()
+        else:
+            self._end_repacking()
+        return self._compression.is_repacking
+
+    def _end_repacking(self) -> None:
+        self._repacking, self._compression.is_repacking = None, False
 
     def _repack(self) -> Iterator[bool]:
         """Shrinks a copy's values before it first evicts. The first pass may only create templates.

@@ -481,3 +481,24 @@ def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must() 
         assert "compressed_strings" not in replica.info()
         fill(primary, range(7000, 13_000))
         assert_promotion_evicts_nothing(replica, primary)
+
+
+@pytest.mark.parametrize("event", ["turned off", "written by workers"])
+def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> None:
+    config = ON | {"worker-threads": 2, "repl-diskless-sync-delay": 0}
+    with Node(config=config) as first, Node(config=config) as second:
+        primary, replica = connect(first), connect(second)
+        follow(replica, first)
+        primary.eval("for i = 1, 1000 do redis.call('SETBIT', i, 80000, 1) end", 0)
+        assert primary.wait(1, 60_000) == 1
+        limit_bytes = limit_to_95_percent(replica)
+        if event == "turned off":
+            replica.config_set("string-compression", "no", "maxmemory", limit_bytes // 2)
+            assert_promotion_evicts_nothing(replica, primary)
+        else:
+            replica.replicaof("NO", "ONE")
+            with replica.pipeline(transaction=False) as pipeline:
+                for number in range(1000):
+                    pipeline.set(key(number), random.randbytes(4000))
+                pipeline.execute()
+            assert_fits(replica, 2000)

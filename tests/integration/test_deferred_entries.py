@@ -136,3 +136,12 @@ def test_what_is_written_during_the_scan_counts() -> None:
         node.call("SETRANGE", "long", limit_bytes // 2, "x")
         node.call(*COUNT_ALL)
         wait_until(lambda: info(node)["evicted_keys"])
+
+
+def test_reads_during_the_scan_evict_nothing(original: Node) -> None:
+    original.call("SAVE")
+    original.restart()
+    original.call("EVAL", "return 1 --" + "x" * 500_000, 0)
+    assert original.call(*COUNT_ALL) == [COUNT]
+    wait_until(lambda: info(original)["mem_not_counted_for_evict"] > LIMIT_BYTES)
+    assert original.call("DBSIZE") == COUNT
