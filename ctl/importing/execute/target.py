@@ -97,6 +97,7 @@ class LiveTarget(SlotRouter):
         self._run_ids = {view.address: view.info.get("run_id") for view in snapshot.views}
         self._clients: dict[tuple[Address, int], Client] = {}
         self._connecting = trio.Lock()
+        self._looking = trio.Lock()  # an older INFO after a newer one would look like CONFIG RESETSTAT
         self.marks = ModeMarks(snapshot)
         self._in_import_mode: set[Address] = set()
         self._turned_on: set[Address] = set()
@@ -148,7 +149,8 @@ class LiveTarget(SlotRouter):
         await concurrently(
             partial(one, *each) for each in {*self._clients, *((node, 0) for node in self.primaries)}
         )
-        await self._require_no_flush()
+        async with self._looking:
+            await self._require_no_flush()
 
     async def _require_no_flush(self) -> None:
         """With --db, other applications may flush databases of their own at any time. Nothing says which
