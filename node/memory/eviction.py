@@ -55,6 +55,7 @@ Source: https://redis.io/docs/reference/eviction/
 
 from __future__ import annotations
 
+import math
 import random
 import time
 from collections.abc import Callable, Iterator
@@ -618,4 +619,5 @@ class Eviction:
 
 
 def _in_ms(*parts_s: float) -> int:
-    return round(sum(parts_s) * 1000)
+    """Rounds up, since 0 means that memory is within the limit."""
+    return math.ceil(sum(parts_s) * 1000)
