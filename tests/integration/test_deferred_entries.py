@@ -115,8 +115,13 @@ def test_an_atomic_move_evicts_nothing() -> None:
 
 def test_other_keys_cannot_take_the_room_of_deleted_entries(restarted: Node) -> None:
     restarted.call("CONFIG", "SET", "maxmemory-policy", "noeviction")
-    restarted.call("DEL", *restarted.call("KEYS", "*")[: COUNT // 2])
-    wait_until(lambda: (now := info(restarted))["mem_not_counted_for_evict"] < now["used_memory"] - 500_000)
+    restarted.call("DEL", *restarted.call("KEYS", "*")[: COUNT * 3 // 4])
+
+    def is_purged() -> bool:
+        now = info(restarted)
+        return now["mem_not_counted_for_evict"] + 100_000 < now["used_memory"] < 1.3 * LIMIT_BYTES
+
+    wait_until(is_purged)
     with Redis(port=restarted.port, socket_timeout=60) as client, suppress(OutOfMemoryError):
         for key in range(200):
             client.set(key, bytes(50_000))
