@@ -101,6 +101,7 @@ TYPE_NAMES = {
 }
 
 _UNPACKED_COLLECTIONS = frozenset({1, 2, 3, 4, 5, 14, 15, 18, 19, 21, 22, 24, 26, 27})
+"""Streams, and the lists, sets, sorted sets and hashes that are not one packed string."""
 
 WRITTEN_TYPE_MAX = 19  # except for hashes with field expiries, and newer types
 # From 22 on Valkey gives codes other meanings than Redis.
@@ -220,8 +221,9 @@ class LongCollection:
                 raise RdbTruncatedError(reader.offset, reading.missing)
             value = _result(reading, reader)
         finally:
-            reading.continue_in(b"", 0)
-        assert value is not None
+            reading.continue_in(b"", 0)  # lets go of the input
+        if value is None:
+            raise reader.error("an invalid collection")
         return value
 
 
