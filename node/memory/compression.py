@@ -151,7 +151,7 @@ class Compression:
             aof.add_hint(_annotation)
 
     def hint_self(self) -> None:
-        """Call at a promotion: the former primary may have compressed more strings than this node."""
+        """Call after a load or a promotion: the original may have compressed more strings than this node."""
         self._is_hinted |= self._has_been_on
 
     def _may_hold_strings(self) -> bool:

@@ -64,8 +64,8 @@ class DeferredEntries:
     """What search indexes take beyond the limit for keys that were loaded or imported.
 
     They can need more than on the original node, which may have skipped those keys, shared their words with
-    other keys, or taken some of their entries for dead. Other data cannot use this allowance: it leaves out
-    what is written during the scan, and shrinks with the indexes.
+    other keys, or taken some of their entries for dead. The allowance leaves out what is written during the
+    scan beyond `_READERS_BYTES`, and shrinks with the indexes.
 
     `data_bytes` is the allocators' total, less the memory that does not count for other reasons.
     """
