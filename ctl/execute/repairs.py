@@ -2,7 +2,7 @@
 
 It works from the nodes' current state, in this order:
 
-    1  slots that another node owns are moved forward (`slot_move.Mover`), once their colliding keys are
+    1  slots that another node owns are moved forward (`slot_move.KeyMover`), once their colliding keys are
        resolved;
     2  unowned slots are claimed by the new owner, with a new config epoch so that all nodes accept it;
     3  keys on other primaries are sent to the owner. Such a node imports the slot meanwhile, because it
@@ -20,15 +20,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from ctl.errors import UnreachableError
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.databases import filled_databases, require_databases
 from ctl.execute.duplicate_keys import asking, compare, keys_of
 from ctl.execute.gather import refused
 from ctl.execute.hidden_keys import count_hidden, find_hidden
 from ctl.execute.runner import run
-from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.estimate import count_keys_in
+from ctl.execute.slots.eviction_watch import EvictionWatch, SizedKey
 from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
     MIGRATE_TIMEOUT_MS,
@@ -96,7 +96,7 @@ class Repairer:
     def __init__(self, context: ChangeContext) -> None:
         self._context = context
         self._fleet = context.fleet
-        self._room = None if context.ignore_maxmemory else EvictionWatch(context.fleet).room
+        self._watch = None if context.ignore_maxmemory else EvictionWatch(context.fleet)
         self._compared: set[DbKey] = set()
 
     async def bump(self, step: BumpEpoch) -> None:
@@ -166,7 +166,7 @@ class Repairer:
             primary_addresses(snapshot),
             self._context.credentials,
             check_lock=self._context.check_lock,
-            room=self._room,
+            watch=self._watch,
         )
         waiting = SlotSet()
         for group in groups(slots):
@@ -220,8 +220,13 @@ class Repairer:
         for slot in held:
             was_open = slot in holder.line.importing
             await self._setslot(address, slot, "IMPORTING", owner.node_id)
-            undecided = await self._reconcile(route, slot, keep, served="target")
-            left = await self._send_all(route, slot, keep, undecided)
+            try:
+                undecided = await self._reconcile(route, slot, keep, served="target")
+                left = await self._send_all(route, slot, keep, undecided)
+            except CtlError:
+                if not was_open:  # or the next repair would take it for a move to the holder
+                    await self._setslot(address, slot, "STABLE")
+                raise
             if left and was_open:
                 waiting |= SlotSet([slot])
             else:
@@ -302,23 +307,31 @@ class Repairer:
         return left
 
     async def _migrate(self, route: MoveRoute, db: int, keys: Sequence[bytes], *options: str) -> bool:
-        """Moves keys with MIGRATE. False if the target has refused a key because it exists there."""
+        """Moves keys of one slot. False if the target has refused a key because it exists there."""
+        if self._watch is None or not await self._watch.evicts(route.target):
+            return await self._migrate_at_once(route, db, keys, options)
+        sizes = await self._watch.measure(route.source, route.target, db, keys)
+        left, is_sent = [SizedKey(db, 0, *each) for each in sizes.items()], True
+        while left and is_sent:
+            fitting = await self._watch.movable(route.source, route.target, left)
+            is_sent = await self._migrate_at_once(route, db, [each.key for each in left[:fitting]], options)
+            del left[:fitting]
+        await self._watch.require_no_evictions(route.target)
+        return is_sent
+
+    async def _migrate_at_once(
+        self, route: MoveRoute, db: int, keys: Sequence[bytes], options: Sequence[str]
+    ) -> bool:
         self._context.check_lock()
         where = (route.reach.host, route.reach.port, "", db, MIGRATE_TIMEOUT_MS)
         args: Command = ("MIGRATE", *where, *options, *auth_args(self._context.credentials), "KEYS", *keys)
-        await self._require_no_evictions(route.target)
         try:
             await self._fleet.call(route.source, *args, timeout_s=CALL_TIMEOUT_S, db=db)
         except ReplyError as error:
             if "BUSYKEY" in error.text:
                 return False
             raise refused(route.source, f"to migrate to {route.reach}", error) from error
-        await self._require_no_evictions(route.target)
         return True
-
-    async def _require_no_evictions(self, node: Address) -> None:
-        if self._room is not None:
-            await self._room(node, 0)
 
     async def _close(self, snapshot: ClusterSnapshot, slots: SlotSet) -> None:
         for view in snapshot.views:

@@ -19,7 +19,7 @@ from ctl.errors import UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet
 from ctl.execute.gather import gather, refused
 from ctl.execute.redirects import Redirect, RetryPolicy, parse_redirect, route, send
-from ctl.execute.slots.capacity import EvictionWatch
+from ctl.execute.slots.eviction_watch import EvictionWatch
 from ctl.execute.slots.slot_move import Command
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import SLOT_COUNT, slot_in
@@ -97,7 +97,7 @@ class SlotRouter:
             try:
                 while left := [commands[number] for number in numbers[len(replies) :]]:
                     self._check_lock()
-                    some = left if self._watch is None else await self._watch.portion(node, left)
+                    some = left if self._watch is None else left[: await self._watch.portion(node, left)]
                     replies += await send(pipeline, some, asking=asking)
             except LinkError as error:
                 again.update(numbers[: len(replies)] if isinstance(error, ConnectError) else numbers)

@@ -51,6 +51,7 @@ class Capacity:
     saved_bytes: int = 0  # by compression
     is_compressing: bool = False
     protected: frozenset[int] = frozenset()  # databases
+    is_shoal: bool = False
 
     @classmethod
     def of(cls, address: Address, info: Mapping[str, str]) -> Capacity:
@@ -71,6 +72,7 @@ class Capacity:
             number("compression_saved_bytes"),
             bool(number("compression_running")),
             frozenset(int(name[2:]) for name in info.get("maxmemory_protected_databases", "").split()),
+            info.get("server_name") == "shoal",
         )
 
     def size_on(self, other: Capacity, data_bytes: int) -> int:

@@ -136,7 +136,7 @@ def _job(fields: dict[str, str]) -> MigrationJob:
 
 
 class AtomicMover:
-    """Moves groups of slots, one job per group. `check_lock` and `on_moved` are as for `slot_move.Mover`."""
+    """Moves groups of slots, one job per group. `check_lock` and `on_moved` are as for `KeyMover`."""
 
     def __init__(
         self,

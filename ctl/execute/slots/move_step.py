@@ -24,8 +24,8 @@ from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
-from ctl.execute.slots.capacity import EvictionWatch
 from ctl.execute.slots.estimate import count_keys
+from ctl.execute.slots.eviction_watch import EvictionWatch
 from ctl.execute.slots.methods import MethodLock
 from ctl.execute.slots.slot_move import (
     GROUP_SLOTS,
@@ -151,7 +151,7 @@ class MoverSelector:
                 context.credentials,
                 on_moved,
                 check_lock=context.check_lock,
-                room=None if context.ignore_maxmemory else EvictionWatch(context.fleet).room,
+                watch=None if context.ignore_maxmemory else EvictionWatch(context.fleet),
             )
 
         mover = mover_for(self._meter.add)

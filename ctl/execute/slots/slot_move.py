@@ -25,12 +25,11 @@ Source: SETSLOT, MIGRATE, GETKEYSINSLOT; the cluster specification, "Live reconf
 
 from __future__ import annotations
 
-import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 import trio
 
@@ -38,6 +37,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import filled_databases, require_database, require_databases
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet, concurrently
 from ctl.execute.gather import ask, gather_only, pause_after, refused
+from ctl.execute.slots.eviction_watch import EvictionWatch, SizedKey
 from ctl.plan.steps import first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import slots_named
@@ -51,8 +51,6 @@ BATCH_BYTES = 512 * 1024
 PIPELINE_KEYS = 1000
 PIPELINE_BYTES = 4 * 1024 * 1024
 LANES = 4
-ROOM_PORTIONS = 64
-"""A target that evicts gets this fraction of its room at once: keys may be indexed or decompressed there."""
 MIGRATE_TIMEOUT_MS = 60_000
 CALL_TIMEOUT_S = 120.0
 FRUITLESS_MAX = 8
@@ -107,12 +105,9 @@ class MigrateBatch:
     keys: list[bytes] = field(default_factory=list)
     size_bytes: int = 0
 
-
-class SizedKey(NamedTuple):
-    db: int
-    slot: int
-    key: bytes
-    size_bytes: int
+    def takes(self, db: int, slot: int, size_bytes: int) -> bool:
+        has_room = len(self.keys) < BATCH_KEYS and self.size_bytes + size_bytes <= BATCH_BYTES
+        return has_room and (db, slot) == (self.db, self.slot)
 
 
 Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
@@ -167,7 +162,7 @@ class KeyMover:
 
     `primaries` are all primaries that must learn the new owner. `on_moved` receives progress reports.
     `check_lock` is called before every change and raises if ctl must stop (its lock is lost).
-    `room` is `EvictionWatch.room`; without it, targets may evict.
+    Without a `watch`, targets may evict.
     """
 
     def __init__(
@@ -178,14 +173,14 @@ class KeyMover:
         on_moved: Callable[[MovedKeys], None] = lambda _: None,
         *,
         check_lock: Callable[[], None],
-        room: Callable[[Address, int], Awaitable[int | None]] | None = None,
+        watch: EvictionWatch | None = None,
     ) -> None:
         self._fleet = fleet
         self._primaries = tuple(primaries)
         self._auth = auth_args(credentials)
         self._on_moved = on_moved
         self._check_lock = check_lock
-        self._room = room
+        self._watch = watch
         self._closing = trio.Lock()
         self._measures: dict[Address, bool] = {}
         self._in_slices: set[Address] = set()  # sources that MIGRATE does not block
@@ -304,11 +299,14 @@ class KeyMover:
         self, route: MoveRoute, listed: Listed, key_bytes: float, own_copies: bool
     ) -> tuple[list[ReplyError], int]:
         """Like `_send`, in portions that the target has room for. It stops after one with errors."""
-        evicts = await self._room_for(route, 0) < math.inf
+        watch = self._watch if self._watch and await self._watch.evicts(route.target) else None
         sizes: dict[tuple[int, bytes], int] = {}
-        for db in {db for db, _ in listed} if evicts or route.source not in self._in_slices else ():
+        for db in {db for db, _ in listed} if watch or route.source not in self._in_slices else ():
             some = [key for (of, _), keys in listed.items() if of == db for key in keys]
-            sizes |= {(db, key): size for key, size in (await self._sizes(route.source, some, db)).items()}
+            found = await self._sizes(route.source, some, db)
+            if watch and not found:
+                found = await watch.measure(route.source, route.target, db, some)
+            sizes |= {(db, key): size for key, size in found.items()}
         taken_for = 0 if sizes else round(key_bytes)
         left = deque(
             SizedKey(db, slot, key, sizes.get((db, key), taken_for))
@@ -317,15 +315,13 @@ class KeyMover:
         )
         errors, count = list[ReplyError](), 0
         while left and not errors:
-            room_bytes = await self._room_for(route, left[0].size_bytes)
-            errors, sent = await self._send(route, _batches(left, room_bytes / ROOM_PORTIONS), own_copies)
+            fitting = await watch.movable(route.source, route.target, left) if watch else len(left)
+            batches = _batches(left.popleft() for _ in range(fitting))
+            errors, sent = await self._send(route, batches, own_copies)
             count += sent
-        await self._room_for(route, 0)  # the last keys may have evicted others
+        if watch:
+            await watch.require_no_evictions(route.target)
         return errors, count
-
-    async def _room_for(self, route: MoveRoute, size_bytes: int) -> float:
-        room_bytes = await self._room(route.target, size_bytes) if self._room else None
-        return math.inf if room_bytes is None else room_bytes
 
     async def _sizes(self, source: Address, keys: Sequence[bytes], db: int) -> dict[bytes, int]:
         """Sizes in bytes by key, from MEMORY USAGE; empty if the node lacks that command."""
@@ -364,7 +360,8 @@ class KeyMover:
         shares = [batches[lane::lanes] for lane in range(lanes)]
         await concurrently(partial(one, lane, share) for lane, share in enumerate(shares) if share)
         if failures:
-            await self._room_for(route, 0)  # a target may have evicted all its keys before it refused
+            if self._watch:  # a target may have evicted all its keys before it refused
+                await self._watch.require_no_evictions(route.target)
             raise failures[0]
         return errors, count
 
@@ -498,18 +495,13 @@ class KeyMover:
         return failed
 
 
-def _batches(left: deque[SizedKey], most_bytes: float) -> list[MigrateBatch]:
-    """Takes as many of the first keys as `most_bytes` allows, and at least one."""
-    batch = MigrateBatch(left[0].db, left[0].slot)
-    batches = [batch]
-    while left and (not batch.keys or left[0].size_bytes <= most_bytes):
-        db, slot, key, size_bytes = left.popleft()
-        is_full = len(batch.keys) >= BATCH_KEYS or batch.size_bytes + size_bytes > BATCH_BYTES
-        if batch.keys and (is_full or (db, slot) != (batch.db, batch.slot)):
-            batches.append(batch := MigrateBatch(db, slot))
-        batch.keys.append(key)
-        batch.size_bytes += size_bytes
-        most_bytes -= size_bytes
+def _batches(keys: Iterable[SizedKey]) -> list[MigrateBatch]:
+    batches: list[MigrateBatch] = []
+    for db, slot, key, size_bytes in keys:
+        if not batches or not batches[-1].takes(db, slot, size_bytes):
+            batches.append(MigrateBatch(db, slot))
+        batches[-1].keys.append(key)
+        batches[-1].size_bytes += size_bytes
     return batches
 
 

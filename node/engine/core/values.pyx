@@ -147,6 +147,10 @@ cdef class Held:
             other.record = new_record(NULL, 0, VALUE, <const char*> &copied, 8, 0, NULL)
         return other
 
+    def total_bytes(self):
+        """The value's memory, inside and outside its record."""
+        return value_bytes(self.record) + self.memory_bytes(0)
+
     def memory_bytes(self, size_t samples=5):
         """The value's memory outside its record, estimated from `samples` elements (0: all)."""
         return big_value(self.record).type.bytes(big_value(self.record), samples) if is_big(self.record) else 0

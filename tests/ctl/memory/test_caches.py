@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import shlex
+import shutil
 from typing import Any
 
 import pytest
@@ -118,3 +119,39 @@ def test_a_move_key_by_key_stops_before_its_target_evicts(ctl: Any, free_run) ->
     target.config_set("maxmemory", "100mb")
     ctl("resume", "--yes")
     assert (target.dbsize(), target.info()["evicted_keys"]) == (6000, 0)
+
+
+@pytest.mark.parametrize("way", ["move", "move without MEMORY", "stray", "restore", "import"])
+def test_one_value_that_outgrows_its_target_evicts_nothing(ctl: Any, free_run, tmp_path, way) -> None:
+    """The list takes 17 MB, and under 1 MB when it is compressed."""
+    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port := free_run(2)))
+    source, target = Redis(port=port, single_connection_client=True), Redis(port=port + 1)
+    holder = target if way in ("restore", "import") else source
+    key = "{b}list" if way.startswith("move") else "{a}list"
+    holder.config_set("list-compress-depth", 1)
+    if way == "stray":
+        source.execute_command("CLUSTER SETSLOT", 15495, "IMPORTING", target.execute_command("CLUSTER MYID"))
+        source.execute_command("ASKING")
+    holder.rpush(key, *[bytes(1000)] * 17_000)
+    verb = f"reshard --from 127.0.0.1:{port} --to 127.0.0.1:{port + 1} --slot 3300 --no-atomic".split()
+    if way == "stray":
+        source.execute_command("CLUSTER SETSLOT", 15495, "STABLE")
+        verb = ["fix"]
+    elif way == "move without MEMORY":
+        source.execute_command("ACL SETUSER", "default", "-memory")
+    elif way == "restore":
+        ctl("backup", str(tmp_path / "backup"))
+        verb = ["restore", str(tmp_path / "backup"), "--skip-existing"]
+    elif way == "import":
+        target.save()
+        saved = shutil.copy("{dir}/{dbfilename}".format(**target.config_get("d*")), tmp_path)
+        verb = ["import", saved, "--skip-existing"]
+    target.flushall()
+    target.mset({f"{{a}}{number}": bytes(1000) for number in range(3000)})
+    target.config_set("maxmemory", "12mb", "maxmemory-policy", "allkeys-lru", "list-compress-depth", 0)
+    said = ctl(*verb, "--yes", status=1)
+    assert target.info()["evicted_keys"] == 0
+    assert "has no room" in said
+    target.config_set("list-compress-depth", 1)
+    ctl(*(["resume"] if way.startswith("move") else verb), "--yes")
+    assert (target.llen(key), target.info()["evicted_keys"]) == (17_000, 0)

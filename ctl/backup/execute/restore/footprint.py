@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from ctl.backup.execute.restore.memory import KEY_BYTES
 from ctl.backup.execute.restore.run import RestoreTarget
 from ctl.execute.rdb import Entry
+from ctl.execute.slots.stored_size import is_string, stored_bytes
 from ctl.plan.capacity import Capacity, limited_nodes
 from ctl.snapshot import Address, ClusterSnapshot
-from node.formats.rdb.errors import RdbError
-from node.formats.rdb.value import load_payload
+from node.base.size_limits import DEFAULT
 
 LASTING_S = 3600  # a key with a shorter TTL may expire during the run
 
@@ -61,13 +61,9 @@ class MemoryEstimate:
 
 def _value_bytes(entry: Entry) -> tuple[int, int]:
     """A lower bound and an estimate. The bound allows for a cluster with more compact encodings."""
-    try:
-        value = load_payload(entry.payload, relaxed=True) if entry.string is None else entry.string
-    except RdbError:
+    estimated = stored_bytes(entry.payload, DEFAULT) if entry.string is None else len(entry.string)
+    if estimated is None:
         return 0, len(entry.payload)
-    if isinstance(value, bytes | bytearray):
-        return len(value), len(value)
-    if not hasattr(value, "memory_bytes"):  # an integer
-        return 0, 0
-    estimated = value.memory_bytes()
+    if entry.string is not None or is_string(entry.payload):
+        return estimated, estimated
     return min(estimated, len(entry.payload)) // 2, estimated
