@@ -35,7 +35,7 @@ from ctl.execute.only_copy import require_other_copies
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
 from ctl.execute.slots.targets import require_clear_targets
-from ctl.plan.capacity import may_evict, require_no_shortages
+from ctl.plan.capacity import may_evict, policy_risks, require_no_shortages
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
 from ctl.plan.durable import require_writable_targets, write_risks
@@ -224,6 +224,7 @@ async def build(
     required = await required_replicas(fleet, snapshot)
     require_writable_targets(snapshot, moves, required)
     risks = (*write_risks(snapshot, steps, required), *risks, *voter_risks(snapshot, steps))
+    risks += tuple(policy_risks(snapshot, moves))
     costs = await costs_of(fleet, snapshot, moves)
     priced = iter(costs.moves)
     steps = tuple(next(priced) if isinstance(step, Move) else step for step in steps)

@@ -403,14 +403,14 @@ class ChangeRunner:
 
     async def _check_capacity(self, left: Sequence[Step], *, backward: bool) -> None:
         """Raises PlanError if a node has no capacity now for what these steps would still give it."""
-        if self._context.ignore_maxmemory or not any(isinstance(step, Move | Attach) for step in left):
+        if not any(isinstance(step, Move | Attach) for step in left):
             return
         snapshot = await self._context.look()
         moves = self._movers(backward=backward).remaining(snapshot, [s for s in left if isinstance(s, Move)])
-        others = [step for step in left if not isinstance(step, Move)]
-        require_no_shortages(
-            await find_shortages(self._context.fleet, snapshot, [*moves, *others], backward=backward)
-        )
+        steps = [*moves, *(step for step in left if not isinstance(step, Move))]
+        shortages = await find_shortages(self._context.fleet, snapshot, steps, backward=backward)
+        if not self._context.ignore_maxmemory:
+            require_no_shortages(shortages)
 
     async def _expect(self, left: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Sets the number of slots that a resumed run still has to move; some are already in place."""

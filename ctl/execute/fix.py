@@ -119,10 +119,12 @@ async def _harmful(
         try:
             await require_other_libraries(fleet, snapshot, handovers(snapshot, [*safe, step]))
             require_no_early_expiry(snapshot, [*moves, *hidden])
-            if limited_nodes(snapshot, step.owner) and not ignore_maxmemory:
+            if limited_nodes(snapshot, step.owner):
                 sized = [_with_size(snapshot, m) for m in (await costs_of(fleet, snapshot, moves)).moves]
                 sized += [move for move in hidden if move not in accepted]
-                require_no_shortages(await find_shortages(fleet, snapshot, [*accepted, *sized]))
+                shortages = await find_shortages(fleet, snapshot, [*accepted, *sized])
+                if not ignore_maxmemory:
+                    require_no_shortages(shortages)
                 accepted += sized
             safe.append(step)
         except PlanError as error:

@@ -115,24 +115,39 @@ def may_evict(snapshot: ClusterSnapshot, node: str) -> bool:
 
 def eviction_risk(replica: Member, primary: Member) -> str:
     """A message if the replica's settings would evict keys that those of its primary keep."""
-    if replica.view is None or primary.view is None or not primary.view.key_count:
+    if replica.view is None or primary.view is None:
         return ""
     own, theirs = (Capacity.of(view.address, view.info) for view in (replica.view, primary.view))
     if exposed := _lost_protection(primary.view, own):
         return exposed
-    is_wider = own.policy.startswith("allkeys") and not theirs.policy.startswith("allkeys")
-    if not theirs.evicts or (is_wider and lasting_keys(primary.view.info)):
+    if _evicts_more(own, primary.view):
         room_bytes = NEARLY_FULL * own.limit_bytes
     elif theirs.limit_bytes <= own.limit_bytes:  # a full cache hovers around its limit
         room_bytes = max(own.limit_bytes, COPY_GROWTH * theirs.used_bytes + COPY_EXTRA_BYTES)
     else:
         room_bytes = own.limit_bytes
-    if not own.evicts or own.used_bytes <= room_bytes:
+    if not own.evicts or not primary.view.key_count or own.used_bytes <= room_bytes:
         return ""
     return (
         f"{replica.name} would evict keys that its primary keeps, now or after a few writes: "
         f"they need {size(own.used_bytes)}, and its maxmemory is {size(own.limit_bytes)} ({own.policy})"
     )
+
+
+def _evicts_more(target: Capacity, source: NodeView) -> bool:
+    """Whether the target's policy covers keys of the source that its own spares."""
+    theirs = Capacity.of(source.address, source.info)
+    is_wider = target.policy.startswith("allkeys") and not theirs.policy.startswith("allkeys")
+    return target.evicts and (not theirs.evicts or (is_wider and bool(lasting_keys(source.info))))
+
+
+def policy_risks(snapshot: ClusterSnapshot, moves: Iterable[Move]) -> Iterator[str]:
+    """A sentence for each node that may evict moved keys which are safe where they are."""
+    for source_id, target_id in dict.fromkeys((move.source, move.target) for move in moves):
+        source = snapshot.member(source_id)
+        for target in limited_nodes(snapshot, target_id):
+            if source and source.view and _evicts_more(target, source.view):
+                yield f"When full, {target.address} evicts keys that {source.name} keeps ({target.policy})."
 
 
 def _lost_protection(source: NodeView, target: Capacity) -> str:

@@ -155,3 +155,27 @@ def test_one_value_that_outgrows_its_target_evicts_nothing(ctl: Any, free_run, t
     target.config_set("list-compress-depth", 1)
     ctl(*(["resume"] if way.startswith("move") else verb), "--yes")
     assert (target.llen(key), target.info()["evicted_keys"]) == (17_000, 0)
+
+
+def test_no_flag_lets_a_plan_or_a_repair_expose_protected_keys(ctl: Any, free_run, tmp_path) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port := free_run(2)))
+    source, target, plan = Redis(port=port), Redis(port=port + 1), tmp_path / "plan.json"
+    source.set("{b}job", 1)
+    target.config_set("maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")
+    move = f"reshard --from 127.0.0.1:{port} --to 127.0.0.1:{port + 1} --slot 3300 --dry-run".split()
+    assert f"127.0.0.1:{port + 1} evicts keys that 127.0.0.1:{port} keeps" in ctl(*move)
+    ctl(*move[:-1], "--out", str(plan))
+    source.config_set("maxmemory-protected-databases", "0")
+    flags = ("--yes", "--ignore-maxmemory")
+    assert "would evict keys of database 0" in ctl("apply", str(plan), *flags, status=1)
+    target.execute_command("CLUSTER SETSLOT", 3300, "IMPORTING", source.execute_command("CLUSTER MYID"))
+    source.execute_command("CLUSTER SETSLOT", 3300, "MIGRATING", target.execute_command("CLUSTER MYID"))
+    assert "would evict keys of database 0" in ctl("fix", *flags, status=1)
+    assert source.get("{b}job")
+
+
+def test_a_drained_queue_keeps_its_protection_through_a_failover(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
+    ctl("set-config", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru", "--yes")
+    Redis(port=port).config_set("maxmemory-protected-databases", "0")
+    assert "would evict keys of database 0" in ctl("failover", str(port), status=1)
