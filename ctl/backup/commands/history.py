@@ -72,7 +72,9 @@ def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **op
             else:
                 periods = periods_in(archive.index, times)
                 last_ms = periods[-1].last_ms if periods else gaps[0].before_ms
-                print_periods(periods, gaps, f"{restore} --at {format_time(last_ms)}", as_json=as_json)
+                print_periods(
+                    archive.index, periods, gaps, f"{restore} --at {format_time(last_ms)}", as_json=as_json
+                )
 
     run(show, ends=ENDS)
 

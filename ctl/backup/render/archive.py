@@ -55,7 +55,7 @@ def archive_document(archive: ArchiveSummary) -> Json:
     index = archive.index
     gaps = gaps_in(index, TimeRange(*restorable_range(index))) if index.periods else []
     return {
-        **periods_document(index.periods, gaps),
+        **periods_document(index, index.periods, gaps),
         "lag_s": archive.lag_s,
         "stored_until": format_time(archive.stored_ms) if archive.stored_ms else None,
         "previous": archive.previous or None,

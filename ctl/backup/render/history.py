@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from typing import TypeAlias
 
 from ctl.backup.plan.archive.flushes import Flush
-from ctl.backup.plan.archive.index import Period
+from ctl.backup.plan.archive.index import ArchiveIndex, Period
 from ctl.backup.plan.archive.intervals import KEYLESS
 from ctl.backup.plan.archive.key_changes import KeyChange
-from ctl.backup.plan.archive.times import Gap, TimeRange, format_time
+from ctl.backup.plan.archive.times import WRONG_CLOCK, Gap, TimeRange, format_time, split_ambiguous
 from ctl.backup.plan.stream import title_of
 from ctl.render import json_output
 from ctl.render.console import say
@@ -32,13 +32,16 @@ _FOR_ANY_TYPE = KEYLESS | {b"del", b"unlink", b"restore", b"rename", b"pexpireat
 _is_bare = re.compile(r'[^\s"\'\\(]+').fullmatch
 
 
-def periods_document(periods: Sequence[Period], gaps: Sequence[Gap]) -> dict[str, Json]:
+def periods_document(index: ArchiveIndex, periods: Sequence[Period], gaps: Sequence[Gap]) -> dict[str, Json]:
     listed = [_range_document(each.first_ms, each.last_ms) for each in periods]
-    return {"periods": listed, "gaps": _gaps_document(gaps)}
+    ambiguous = [_range_document(each.first_ms, each.last_ms) for each in split_ambiguous(index, periods)[1]]
+    return {"periods": listed, "ambiguous": ambiguous, "gaps": _gaps_document(gaps)}
 
 
-def periods_text(periods: Sequence[Period], gaps: Sequence[Gap]) -> str:
-    rows = [(each.first_ms, each.last_ms, "restorable") for each in periods]
+def periods_text(index: ArchiveIndex, periods: Sequence[Period], gaps: Sequence[Gap]) -> str:
+    certain, ambiguous = split_ambiguous(index, periods)
+    rows = [(each.first_ms, each.last_ms, "restorable") for each in certain]
+    rows += [(each.first_ms, each.last_ms, f"ambiguous: {WRONG_CLOCK}") for each in ambiguous]
     rows += [(each.before_ms, each.after_ms, f"gap: {one_line(each.reason)}") for each in gaps]
     lines = [f"{'FROM':{_TIME_WIDTH}}  {'TO':{_TIME_WIDTH}}  {'LENGTH':>8}  STATE"]
     for first_ms, last_ms, state in sorted(rows):
@@ -47,11 +50,13 @@ def periods_text(periods: Sequence[Period], gaps: Sequence[Gap]) -> str:
     return "\n".join(lines)
 
 
-def print_periods(periods: Sequence[Period], gaps: Sequence[Gap], restore: str, *, as_json: bool) -> None:
+def print_periods(
+    index: ArchiveIndex, periods: Sequence[Period], gaps: Sequence[Gap], restore: str, *, as_json: bool
+) -> None:
     if as_json:
-        say(json_output.text({**periods_document(periods, gaps), "restore": restore}))
+        say(json_output.text({**periods_document(index, periods, gaps), "restore": restore}))
     else:
-        say(periods_text(periods, gaps))
+        say(periods_text(index, periods, gaps))
         _print_restore("To restore the last of these times:", restore)
 
 

@@ -54,7 +54,8 @@ class Damage:
 class ArchiveIndex:
     """The lists are in the order of time. `damage` says why the log cannot be read after the last period.
 
-    `ambiguous` has the ranges of time that the archiver's clock passed twice, because it went back.
+    `ambiguous` has the ranges of time that the archiver's clock passed twice, because it went back,
+    or in which it had never agreed with the nodes' clocks.
     """
 
     starting_points: tuple[StartingPoint, ...] = ()
@@ -64,11 +65,15 @@ class ArchiveIndex:
 
     def with_checkpoint(self, checkpoint: Checkpoint) -> ArchiveIndex:
         time_ms, ambiguous = checkpoint.time_ms, self.ambiguous
+        # Without a gap, the time since the last checkpoint is only as certain as both its ends.
+        last_ms = self.periods[-1].last_ms if self.periods and not checkpoint.gap else time_ms
         if checkpoint.within_ms > GAP_MS:
-            since_ms = time_ms - checkpoint.within_ms
+            since_ms = min(time_ms - checkpoint.within_ms, last_ms)
             earlier = [each for each in ambiguous if each[1] < since_ms]
             since_ms = min([since_ms, *(each[0] for each in ambiguous[len(earlier) :])])
             ambiguous = (*earlier, (since_ms, time_ms))
+        elif time_ms - last_ms > GAP_MS and self.is_ambiguous(last_ms):
+            ambiguous = (*ambiguous[:-1], (ambiguous[-1][0], time_ms - 1))
         if checkpoint.gap or not self.periods:
             periods = (*self.periods, Period(time_ms, time_ms, checkpoint.gap))
         else:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from ctl.backup.plan.archive.flushes import GROUP_WITHIN_MS, Flush
 from ctl.backup.plan.archive.index import GAP_MS, ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint, ShardState
-from ctl.backup.plan.archive.times import TimeRange, format_time, gaps_in, restorable_range
+from ctl.backup.plan.archive.times import WRONG_CLOCK, TimeRange, format_time, gaps_in, restorable_range
 from ctl.backup.plan.backup import CLOCK_OF, Manifest, slots_of, slots_text
 from ctl.errors import CtlError
 from ctl.text import count, span
@@ -37,7 +37,7 @@ def moment_at(checkpoint: Checkpoint, notes: tuple[str, ...]) -> Moment:
 
 
 def clock_notes(index: ArchiveIndex, time_ms: int, checkpoint: Checkpoint, next_ms: int) -> tuple[str, ...]:
-    """Where the clock went back, only a checkpoint's own time is unambiguous. Raises CtlError for others.
+    """Where a clock was wrong, only a checkpoint's own time is unambiguous. Raises CtlError for others.
 
     `next_ms` is the first checkpoint at or after `time_ms`. If that is misdated, it may really be earlier.
     """
@@ -46,11 +46,11 @@ def clock_notes(index: ArchiveIndex, time_ms: int, checkpoint: Checkpoint, next_
         return ()
     if checkpoint.time_ms != time_ms:
         raise CtlError(
-            f"{format_time(time_ms)} is ambiguous, because the archiver's clock went back",
+            f"{format_time(time_ms)} is ambiguous, because {WRONG_CLOCK}",
             "Use --at latest, or a time that `ctl cluster history --key` or --flushes lists. The archive's "
             f"last checkpoint before that time is {format_time(checkpoint.time_ms)}.",
         )
-    return ("The archiver's clock went back, so this time may differ from the real one.",)
+    return (f"This time may differ from the real one, because {WRONG_CLOCK}.",)
 
 
 def skew_notes(manifest: Manifest) -> list[str]:

@@ -21,6 +21,7 @@ from ctl.text import one_line
 
 UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 TIME_FORMS = "2026-07-01T14:30:00Z, '2026-07-01 16:30+02:00', '10m ago', a Unix time or latest"
+WRONG_CLOCK = "the archiver's clock went back, or differed from the nodes' clocks"
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _MILLISECOND = timedelta(milliseconds=1)
@@ -180,6 +181,20 @@ def periods_in(index: ArchiveIndex, times: TimeRange) -> list[Period]:
         for each in index.periods
         if each.first_ms <= times.until_ms and each.last_ms >= times.since_ms
     ]
+
+
+def split_ambiguous(index: ArchiveIndex, periods: Iterable[Period]) -> tuple[list[Period], list[Period]]:
+    """The parts of `periods` in which any time can be restored, and those in which only checkpoints can."""
+    certain, ambiguous = [], []
+    for period in periods:
+        next_ms = period.first_ms
+        for first_ms, last_ms in index.ambiguous:
+            if first_ms <= period.last_ms and last_ms >= next_ms:
+                certain.append(Period(next_ms, first_ms - 1, ""))
+                ambiguous.append(Period(max(next_ms, first_ms), min(last_ms, period.last_ms), ""))
+                next_ms = last_ms + 1
+        certain.append(Period(next_ms, period.last_ms, ""))
+    return [each for each in certain if each.first_ms <= each.last_ms], ambiguous
 
 
 def gaps_in(index: ArchiveIndex, times: TimeRange) -> list[Gap]:

@@ -9,6 +9,7 @@ import shutil
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -275,6 +276,28 @@ def test_a_clock_that_is_ahead_for_a_moment_costs_nothing(
     restore(ctl, target, folder, "--at", as_argument(moments[0]))
     assert target.call("GET", "key") == b"wanted"
     assert ctl.json("history", str(folder))["periods"][-1]["to"] < as_argument(now_ms() + 1000)
+
+
+def test_times_are_ambiguous_if_the_clock_was_wrong_from_the_start(
+    ctl: Any, source: Server, target: Server, tmp_path: Path
+) -> None:
+    async def work(events: list[Event]) -> None:
+        await wait_until_async(lambda: any(isinstance(each, ScheduleResult) for each in events))
+        source.call("SET", "key", "value")
+        await trio.to_thread.run_sync(ArchiveFolder(folder).moment)
+
+    source.call("DEBUG", "CLOCK-OFFSET", 45_000)
+    try:
+        archive_while(source, folder := tmp_path / "backups", work)
+    finally:
+        source.call("DEBUG", "CLOCK-OFFSET", 0)
+    assert "restorable" not in ctl("history", str(folder))
+    periods = ctl.json("history", str(folder))["ambiguous"]
+    first = next(each["from"] for each in periods if each["from"] < each["to"])
+    between = datetime.fromisoformat(first) + timedelta(milliseconds=1)
+    assert "ambiguous" in restore(ctl, target, folder, "--at", between.isoformat(), status=1)
+    restore(ctl, target, folder, "--at", "latest")
+    assert target.call("GET", "key") == b"value"
 
 
 def test_a_backup_closes_the_gap_of_a_damaged_segment(

@@ -9,8 +9,10 @@ import pytest
 from archive_folders import checkpoint
 from ctl.backup.plan.archive.checkpoints import Timeline
 from ctl.backup.plan.archive.clock import Round, RoundClock
-from ctl.backup.plan.archive.index import ArchiveIndex
+from ctl.backup.plan.archive.index import ArchiveIndex, Period
 from ctl.backup.plan.archive.moment import clock_notes
+from ctl.backup.plan.archive.records import Checkpoint
+from ctl.backup.plan.archive.times import split_ambiguous
 from ctl.errors import CtlError
 
 HOUR_MS = 3_600_000
@@ -57,3 +59,21 @@ def test_times_that_the_clock_passed_twice_are_ambiguous() -> None:
     for time_ms in (11_500, 13_000):  # while the clock was ahead, and after its correction
         with pytest.raises(CtlError, match="ambiguous"):
             clock_notes(index, time_ms, logged[1], logged[2].time_ms)
+
+
+def index_of(own: Callable[[int], int], nodes: Callable[[int], int]) -> ArchiveIndex:
+    clock, index = RoundClock(), ArchiveIndex()
+    for second in range(200):
+        for each in clock.add(Round((), 1000 * second, 1), own(second), nodes(second)):
+            index = index.with_checkpoint(Checkpoint(each.time_ms, each.within_ms, ()))
+    return index
+
+
+def test_times_are_ambiguous_until_a_clock_that_started_behind_is_corrected() -> None:
+    index = index_of(lambda second: -20_000 * (second < 50), lambda _: 0)
+    certain, ambiguous = split_ambiguous(index, index.periods)
+    assert (certain, ambiguous) == ([Period(50_000, 199_000, "")], [Period(-20_000, 49_999, "")])
+
+
+def test_a_later_jump_of_the_nodes_makes_no_time_ambiguous() -> None:
+    assert not index_of(lambda _: 0, lambda second: HOUR_MS * (second > 5)).ambiguous
