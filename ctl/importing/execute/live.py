@@ -52,7 +52,14 @@ from ctl.importing.execute.leftovers import check_leftovers, leftover_definition
 from ctl.importing.execute.notifications import NotifiedFollower
 from ctl.importing.execute.run import ImportOptions, report_split_rules
 from ctl.importing.execute.source import LiveSource, find_source
-from ctl.importing.execute.target import CLIENT_NAME, LiveLoader, LiveTarget, ResyncError, SourceLostDataError
+from ctl.importing.execute.target import (
+    CLIENT_NAME,
+    LiveLoader,
+    LiveTarget,
+    ResyncError,
+    SourceLostDataError,
+    refusing_transactions,
+)
 from ctl.importing.execute.users import copy_users, remove_deleted_users
 from ctl.importing.execute.verifier import SyncVerifier
 from ctl.importing.plan import RESUME, History, Leftovers
@@ -292,6 +299,8 @@ class SyncSession:
         self._script_calls = await script_calls(self._source.fleet, closing)
         self._clocks = await self._read_clocks()
         target.clock_offset_ms = self._clocks.offset_ms
+        if not order.scans and await refusing_transactions(target.fleet, target.primaries):
+            target.copies_new_keys = not await refusing_transactions(self._source.fleet, self.origin.nodes)
         self._into = destination = ApplyContext(
             target,
             await commands_of(target.fleet, target.owner(0)),

@@ -5,21 +5,25 @@ such a slot run in a transaction. It begins by reading the keys that should be a
 those that may be gone. A transaction has no conditions, so a client's value can only be put back afterwards.
 
 A key whose only command is SET or DEL needs no transaction: SET has NX, and the result of DEL is known.
+If the cluster refuses transactions, other new keys are copied from the source, as after any failed command.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import islice
 
 from ctl.errors import CtlError
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.target import LiveTarget
+from ctl.importing.execute.target import NOT_RUN, LiveTarget, may_have_written
 from ctl.text import listed, name_of
 from node.resp.client import Reply, ReplyError
+
+_WITHHELD = ReplyError("EXECABORT The cluster refuses transactions.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,32 +54,43 @@ class OwnershipGuard:
         for at in created.values():
             commands[at] += (b"NX",)
         reads = [(name, key) for name in (b"DUMP", b"PTTL") for key in absent]
-        replies = await self._in_transactions(
+        async with self._in_transactions(
             [slot_of(db, key) for key in (*absent, *absent, *keys, *deletable)],
             [*reads, *commands, *((b"EXISTS", key) for key in deletable)],
             {slot_of(db, key) for key in (*absent, *deletable)},
-        )
-        end = len(reads) + len(commands)
-        gone = [key for key, found in zip(deletable, replies[end:], strict=True) if found == 0]
-        results = replies[len(reads) : end]
-        gone += [key for key, at in deleted.items() if isinstance(results[at], int)]
-        gone += [key for key, at in created.items() if results[at] != b"OK"]
-        self.found.update(key for key, at in created.items() if results[at] is None)
-        taken: dict[bytes, Command] = {}
-        for key, payload, ttl_ms in zip(absent, replies, replies[len(absent) :], strict=False):
-            if isinstance(payload, bytes) and isinstance(ttl_ms, int):
-                self.found.add(key)
-                if key in self.journal.keys[db]:  # else it was only read
-                    taken[key] = ("RESTORE", key, 0 if ttl_ms == -1 else max(ttl_ms, 1), payload, "REPLACE")
-            elif isinstance(payload, ReplyError) and payload.code == "EXECABORT":
-                gone.append(key)
-        self.journal.forget_keys(db, gone)
-        if self.replaces_own:
-            self.target.count_replaced(taken)
-        elif taken:
-            self.journal.forget_keys(db, taken)
-            raise await self._put_back(taken)
+            {slot_of(db, key) for key in absent} if self._needs_copies else set(),
+        ) as replies:
+            end = len(reads) + len(commands)
+            gone = [key for key, found in zip(deletable, replies[end:], strict=True) if found == 0]
+            results = replies[len(reads) : end]
+            gone += [key for key, at in deleted.items() if isinstance(results[at], int)]
+            gone += [key for key, at in created.items() if not may_have_written(results[at])]
+            self.found.update(key for key, at in created.items() if results[at] is None)
+            taken: dict[bytes, Command] = {}
+            for key, payload, ttl_ms in zip(absent, replies, replies[len(absent) :], strict=False):
+                if isinstance(payload, bytes) and isinstance(ttl_ms, int):
+                    self.found.add(key)
+                    if key in self.journal.keys[db]:  # else it was only read
+                        taken[key] = (
+                            "RESTORE",
+                            key,
+                            0 if ttl_ms == -1 else max(ttl_ms, 1),
+                            payload,
+                            "REPLACE",
+                        )
+                elif isinstance(payload, ReplyError) and payload.code in ("EXECABORT", *NOT_RUN):
+                    gone.append(key)
+            self.journal.forget_keys(db, gone)
+            if self.replaces_own:
+                self.target.count_replaced(taken)
+            elif taken:
+                self.journal.forget_keys(db, taken)
+                raise await self._put_back(taken)
         return results
+
+    @property
+    def _needs_copies(self) -> bool:
+        return self.target.copies_new_keys and not self.replaces_own
 
     def _lone_commands(
         self, keys: Sequence[bytes], commands: Sequence[tuple[bytes, ...]]
@@ -95,28 +110,36 @@ class OwnershipGuard:
                     deleted[key] = at
         return created, deleted
 
+    @asynccontextmanager
     async def _in_transactions(
-        self, slots: list[int], commands: list[Command], guarded: set[int]
-    ) -> list[Reply]:
-        """One for each `guarded` slot. If it is discarded, all its commands get the reply to EXEC."""
+        self, slots: list[int], commands: list[Command], guarded: set[int], withheld: set[int]
+    ) -> AsyncIterator[list[Reply]]:
+        """One for each `guarded` slot. If it is discarded, all its commands get the reply to EXEC.
+
+        Those of the `withheld` slots count as discarded. Raises as `LiveTarget.running`.
+        """
         if not guarded:
-            return await self.target.run(self.db, slots, commands)
+            async with self.target.running(self.db, slots, commands) as answers:
+                yield answers
+            return
         plain: list[int] = []
         groups: dict[int, list[int]] = defaultdict(list)
         for at, slot in enumerate(slots):
             (groups[slot] if slot in guarded else plain).append(at)
+        replies: dict[int, Reply] = {at: _WITHHELD for slot in withheld for at in groups.pop(slot)}
         routing, sent = [slots[at] for at in plain], [commands[at] for at in plain]
         for slot, group in groups.items():
             routing += [slot] * (len(group) + 2)
             sent += [(b"MULTI",), *[commands[at] for at in group], (b"EXEC",)]
-        received = iter(await self.target.run(self.db, routing, sent))
-        replies = dict(zip(plain, received, strict=False))
-        for group in groups.values():
-            begun, *results, ended = islice(received, len(group) + 2)
-            if begun == b"OK":  # without permission for MULTI they have run one by one
-                results = ended if isinstance(ended, list) else [ended] * len(group)
-            replies.update(zip(group, results, strict=True))
-        return [replies[at] for at in range(len(commands))]
+        async with self.target.running(self.db, routing, sent) as answers:
+            received = iter(answers)
+            replies.update(zip(plain, received, strict=False))
+            for group in groups.values():
+                begun, *results, ended = islice(received, len(group) + 2)
+                if begun == b"OK":  # without permission for MULTI they have run one by one
+                    results = ended if isinstance(ended, list) else [ended] * len(group)
+                replies.update(zip(group, results, strict=True))
+            yield [replies[at] for at in range(len(commands))]
 
     async def _put_back(self, taken: dict[bytes, Command]) -> CtlError:
         """The error ends the import even if the connection is lost, since a new sync would hide it."""

@@ -26,6 +26,7 @@ from ctl.importing.execute.notifications import check_notifications
 from ctl.importing.execute.optional_types import count_rare
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
+from ctl.importing.execute.target import refusing_transactions
 from ctl.importing.execute.users import source_users
 from ctl.importing.plan import plan_import
 from ctl.plan.findings.imports import EXPIRY_ON
@@ -175,10 +176,8 @@ async def _check_source(fleet: Fleet, order: ImportOptions, origin: DataSource) 
 
 
 async def _check_transactions(fleet: Fleet, nodes: Sequence[Address]) -> list[str]:
-    for node in nodes:
-        async with await fleet.connect(node) as client:
-            if await client.pipeline([("MULTI",), ("EXEC",)]) != [b"OK", []]:
-                return [f"{node} refuses MULTI or EXEC, so the import fails if it must copy a key again."]
+    if node := await refusing_transactions(fleet, nodes):
+        return [f"{node} refuses MULTI or EXEC, so the import fails if it must copy a key again."]
     return []
 
 

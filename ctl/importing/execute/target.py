@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from itertools import compress
 
@@ -46,7 +47,8 @@ from node.resp.client import Client, LinkError, Reply, ReplyError
 
 CLIENT_NAME = "shoal-ctl-import"
 """Also the topic of the announcement, which node/housekeeping/import_mode.py looks for."""
-CHANGING = (*REDIRECTS, "READONLY", "UNCONFIRMED", *PASSING_ERRORS)
+NOT_RUN = (*REDIRECTS, "READONLY", *PASSING_ERRORS)
+CHANGING = (*NOT_RUN, "UNCONFIRMED")
 """The errors of a cluster that is resharding or failing over."""
 SCAN_KEYS = 5000
 _IMPORTING_CLIENT = re.compile(rb"^id=(\d+) .* name=%b " % CLIENT_NAME.encode(), re.MULTILINE)
@@ -86,6 +88,7 @@ class LiveTarget(SlotRouter):
         self.keeps_expired = False
         self.has_used_defaults = False  # of filters or time series, in a repeated command
         self.has_transactions = False  # or scripts, whose writes are replicated as one
+        self.copies_new_keys = False  # since only the source allows transactions
         self.needs_comparison = False  # its keys may differ although all commands were applied
         self.flushed_node: Address | None = None  # since the last comparison began; in an unknown database
         self.with_field_ttls: set[tuple[int, bytes]] = set()
@@ -202,26 +205,40 @@ class LiveTarget(SlotRouter):
 
     async def pipeline(self, node: Address, db: int, commands: Sequence[Command]) -> list[Reply]:
         """Sends commands to one node. Raises CtlError, ReplyError."""
+        replies = await self._exchange(node, db, commands)
+        _require_stable(node, replies)
+        return replies
+
+    async def _exchange(self, node: Address, db: int, commands: Sequence[Command]) -> list[Reply]:
         await self._hold_lock()
         if self._watch is not None:
             await self._watch.check(node, commands)
         try:
             client = await self._client(node, db)
-            replies = await pipeline_of_any_size(client, commands, CALL_TIMEOUT_S)
+            return await pipeline_of_any_size(client, commands, CALL_TIMEOUT_S)
         except LinkError as error:
             raise ResyncError(f"lost the connection to {node}: {error.reason}") from error
-        for reply in replies:
-            if type(reply) is ReplyError and reply.code in CHANGING:
-                raise ResyncError(f"the cluster is changing: {node} answered {reply.text}")
-        return replies
 
     async def run(self, db: int, slots: Sequence[int], commands: Sequence[Command]) -> list[Reply]:
         """Sends each command to its slot's owner, and returns the replies in order."""
+        async with self.running(db, slots, commands) as replies:
+            return replies
+
+    @asynccontextmanager
+    async def running(
+        self, db: int, slots: Sequence[int], commands: Sequence[Command]
+    ) -> AsyncIterator[list[Reply]]:
+        """As `run`, but a redirection raises only after the block, which can record what was written."""
+        received: dict[Address, list[Reply]] = {}
 
         async def exchange(node: Address, numbers: list[int], _asking: bool) -> list[Reply]:
-            return await self.pipeline(node, db, [commands[number] for number in numbers])
+            received[node] = await self._exchange(node, db, [commands[number] for number in numbers])
+            return received[node]
 
-        return await route(len(commands), lambda number: self._owners[slots[number]], exchange, RetryPolicy())
+        policy = RetryPolicy(follow=lambda _node, _reply: None)
+        yield await route(len(commands), lambda number: self._owners[slots[number]], exchange, policy)
+        for node, replies in received.items():
+            _require_stable(node, replies)
 
     async def send(
         self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0
@@ -276,6 +293,26 @@ class LiveTarget(SlotRouter):
                         self.own_keys[db].update(key for key in keys if key != KEY and selection.matches(key))
 
         await concurrently(partial(one, node) for node in self.primaries)
+
+
+def _require_stable(node: Address, replies: Iterable[Reply]) -> None:
+    for reply in replies:
+        if type(reply) is ReplyError and reply.code in CHANGING:
+            raise ResyncError(f"the cluster is changing: {node} answered {reply.text}")
+
+
+def may_have_written(reply: Reply) -> bool:
+    """For a reply to SET or RESTORE."""
+    return reply == b"OK" or (isinstance(reply, ReplyError) and reply.code == "UNCONFIRMED")
+
+
+async def refusing_transactions(fleet: Fleet, nodes: Iterable[Address]) -> Address | None:
+    """A node that refuses MULTI or EXEC. Raises LinkError."""
+    for node in nodes:
+        async with await fleet.connect(node) as client:
+            if await client.pipeline([("MULTI",), ("EXEC",)]) != [b"OK", []]:
+                return node
+    return None
 
 
 async def delete_keys(routes: SlotRouter, db: int, keys: Sequence[bytes]) -> None:
@@ -359,9 +396,11 @@ class LiveLoader(KeyLoader):
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
         new = self._journal.record_keys(db, (entry.key for entry in entries))
         commands = [self._command(entry, replace=entry.key not in new) for entry in entries]
-        answers = await self.routes.send(slots, commands, db=db)
-        failed = {e.key: each.reply for e, each in zip(entries, answers, strict=True) if each.reply != b"OK"}
-        self._journal.forget_keys(db, new.intersection(failed))
+        async with self._target.running(db, slots, commands) as replies:
+            failed = {
+                e.key: each for e, each in zip(entries, replies, strict=True) if not may_have_written(each)
+            }
+            self._journal.forget_keys(db, new.intersection(failed))
         own = {key for key, why in failed.items() if not isinstance(why, ReplyError) or why.code == "BUSYKEY"}
         if gone := await self._target.gone(db, own):
             self._journal.record_keys(db, compress(gone, gone.values()))
@@ -370,4 +409,4 @@ class LiveLoader(KeyLoader):
             self._take_over(db, own)
             return await self._write(slots, entries, db)
         self._own_keys[db] |= own
-        return answers
+        return [RoutedReply(reply, again=False) for reply in replies]

@@ -29,7 +29,7 @@ class Race:
 
     def after(self, name: str, event: Callable[[], object]) -> None:
         """Once, after the pipeline that has this command for the key `k`."""
-        pipeline, events = LiveTarget.pipeline, [event]
+        pipeline, events = LiveTarget._exchange, [event]
 
         async def followed(*arguments: Any) -> Any:
             replies = await pipeline(*arguments)
@@ -37,7 +37,7 @@ class Race:
                 events.pop()()
             return replies
 
-        self._monkeypatch.setattr(LiveTarget, "pipeline", followed)
+        self._monkeypatch.setattr(LiveTarget, "_exchange", followed)
 
     def follow(self, *batches: str, status: int, flags: Sequence[str] = ()) -> str:
         until_stopped = SyncSession._follow_until_stopped
@@ -123,3 +123,21 @@ def test_such_a_key_does_not_get_into_a_derived_one(race: Race) -> None:
 def test_a_transaction_that_is_discarded_for_lack_of_memory_fails_the_import(race: Race) -> None:
     race.after("EXISTS", lambda: run(race.target, "CONFIG SET maxmemory 1"))
     assert "maxmemory" in race.follow("INCR k", status=1)
+
+
+def test_without_transactions_no_command_runs_on_such_a_key(race: Race) -> None:
+    run(race.target, "ACL SETUSER default -multi")
+    race.after("EXISTS", lambda: run(race.target, "SET k 7"))
+    race.after("INCR", lambda: pytest.fail("a client could have written between DUMP and INCR"))
+    race.follow("INCR k", status=1)
+    assert race.target.call("GET", "k") == b"7"
+
+
+@pytest.mark.parametrize("line", ["SET k 1", "INCR k"])
+def test_a_write_that_a_changing_cluster_refuses_claims_no_key(line: str, race: Race) -> None:
+    slot = race.target.call("CLUSTER", "KEYSLOT", "k")
+    run(race.target, "CONFIG SET cluster-require-full-coverage no")
+    race.after("EXISTS", lambda: run(race.target, f"SET k 7; CLUSTER DELSLOTS {slot}"))
+    race.after(line.split()[0], lambda: run(race.target, f"CLUSTER ADDSLOTS {slot}"))
+    assert "the cluster is changing" in race.follow(line, status=1)
+    assert race.target.call("GET", "k") == b"7"
