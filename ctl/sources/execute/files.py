@@ -338,7 +338,7 @@ class _FileChecker:
                         continue
                     for index, argv in enumerate(item.commands):
                         previous, name = name, argv[0].lower()
-                        require_replayable(path, previous, name, argv)
+                        require_replayable(path, previous, name, argv, is_queued=begun is not None)
                         if name == b"multi":
                             begun = item, index
                         elif name == b"exec":

@@ -7,6 +7,7 @@ leaves a doubt is replayed both ways, and refused if the results differ.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Literal
@@ -22,6 +23,13 @@ _OF_CLIENTS = frozenset(
 """Servers log the effects of these commands instead; of scripts, since Redis 5."""
 _LENGTHS = {b"multi": 1, b"exec": 1, b"discard": 1, b"select": 2, b"publish": 3, b"spublish": 3}
 """Of commands that the replaying node does not get, and so cannot check."""
+_CLUSTER_LENGTHS = {
+    **dict.fromkeys((b"info", b"nodes", b"slots", b"shards", b"myid"), (2, 2)),
+    **dict.fromkeys((b"keyslot", b"countkeysinslot"), (3, 3)),
+    **dict.fromkeys((b"flushslot", b"syncslots"), (3, math.inf)),
+    b"setslot": (4, math.inf),
+}
+"""The least and the greatest, of the subcommands that servers log and that clients commonly send."""
 _AFTER_WATCH = (b"watch", b"unwatch", b"multi")
 
 
@@ -35,13 +43,20 @@ def possible_formats(
     return ("aof", "pipe") if is_named_aof or has_select else ("pipe",)
 
 
-def require_replayable(path: Path, previous: bytes, name: bytes, argv: Argv) -> None:
+def require_replayable(path: Path, previous: bytes, name: bytes, argv: Argv, *, is_queued: bool) -> None:
     """A replay runs every transaction, so this raises PlanError for a command that can abort one."""
     if previous == b"watch" and name not in _AFTER_WATCH:
         raise PlanError(
             f"{path} has {title_of(name)} after WATCH, so only a server can tell which transactions run",
             "Nothing was written. Send it to an empty server with `redis-cli --pipe`, and use that instead.",
         )
+    if name == b"cluster" and is_queued:
+        least, most = _CLUSTER_LENGTHS.get(b"".join(argv[1:2]).lower(), (0, 0))
+        if not least <= len(argv) <= most:
+            raise PlanError(
+                f"{path} has {title_of(b' '.join(argv[:2]))} in a transaction, which a server may abort",
+                "Nothing was written. Correct or remove that command.",
+            )
     if len(argv) != _LENGTHS.get(name, len(argv)):
         raise PlanError(
             f"{path} has {title_of(name)} with a wrong number of arguments",

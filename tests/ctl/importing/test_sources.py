@@ -364,6 +364,9 @@ def test_nothing_expires_in_an_aof(name: str, target: Side, ctl: Any, tmp_path: 
         "MULTI; SET a 2; SELECT 1 0; EXEC",
         "MULTI; SET a 2; EXEC now",
         "MULTI; SET a 2; GET; EXEC",
+        "MULTI; SET a 2; CLUSTER; EXEC",
+        "MULTI; SET a 2; CLUSTER KEYSLOT; EXEC",
+        "MULTI; SET a 2; CLUSTER MISTYPED; EXEC",
     ],
 )
 def test_a_transaction_that_a_server_aborts_is_not_imported(
@@ -375,6 +378,6 @@ def test_a_transaction_that_a_server_aborts_is_not_imported(
 
 
 def test_a_watch_that_aborts_nothing_is_accepted(target: Side, ctl: Any, tmp_path: Path) -> None:
-    path = write_commands(tmp_path / "pipe.resp", ["WATCH a", "MULTI", "INCR a", "EXEC"] * 2)
+    path = write_commands(tmp_path / "pipe.resp", ["WATCH a", "MULTI", "INCR a", "CLUSTER INFO", "EXEC"] * 2)
     ctl("import", path, "--addr", target.address, "--yes")
     assert target.call("GET", "a") == b"2"
