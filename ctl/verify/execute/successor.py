@@ -7,11 +7,11 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.successors import HOW_TO_SKIP, ReplicaVerdict, SuccessorCheck
 from ctl.plan.steps import Waiting
-from ctl.snapshot import Member
+from ctl.snapshot import Member, keys_by_database
 from ctl.text import count
-from ctl.verify.execute.comparison import Comparison
+from ctl.verify.execute.comparison import ROUNDS, Comparison
 from ctl.verify.execute.run import replica_caught_up, settle
-from ctl.verify.execute.side import open_server
+from ctl.verify.execute.side import ServerReader, open_server
 from gossip.slots import SlotSet
 from node.engine.core.crc16 import key_slot
 from node.resp.stream import TimedOut
@@ -26,6 +26,7 @@ class _LagError(CtlError):
 
 async def compare_replica(check: SuccessorCheck, primary: Member, replica: Member) -> ReplicaVerdict:
     """A refused command is only a doubt, since a failover needs no permission to read keys.
+    They are counted then.
 
     Search indexes do not count: Shoal sends none to other servers. Raises CtlError.
     """
@@ -62,7 +63,25 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
                 raise
             await caught_up()  # a node that still answers may have hung up on a large reply
             doubt = error.text.rstrip(".")
+            if not report.differences and (lacking := await _lacking_keys(source, copy)):
+                return ReplicaVerdict(lacking, doubt)
     if report.undecided:
         doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"
     found = [each for each in report.differences if each.subject in ("key", "library")]
     return ReplicaVerdict(f"{found[0]}{', and more' if found[1:] else ''}" if found else "", doubt)
+
+
+async def _lacking_keys(source: ServerReader, copy: ServerReader) -> str:
+    """Empty unless the replica has fewer keys in every round. One round can mislead under writes."""
+
+    async def key_count(side: ServerReader) -> int:
+        [info] = (await side.infos("keyspace")).values()
+        return sum(keys_by_database(info).values())
+
+    for _ in range(ROUNDS):
+        before = await key_count(source)
+        await replica_caught_up(source, copy)
+        found, after = await key_count(copy), await key_count(source)
+        if found >= min(before, after):
+            return ""
+    return f"it has {found:,} of {count(after, 'key')}"

@@ -104,6 +104,13 @@ def test_what_cannot_be_compared_is_named(ctl: Any, create: Create) -> None:
     assert "DUMP" in note
 
 
+def test_keys_that_cannot_be_read_are_counted(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--server", program("redis-server"))
+    skip_unnoticed(ctl, port, "APPEND b !")
+    send(port, "ACL SETUSER default -dump")
+    assert "it has 1 of 2 keys" in ctl("failover", str(port), status=1)
+
+
 def test_sentinels_are_asked_for_no_incomplete_replica(watched: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(5)
     ports = ("--base-port", str(port), "--sentinel-port", str(port + 2))
