@@ -25,7 +25,7 @@ from ctl.plan.capacity import Capacity
 from ctl.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
 from ctl.plan.rolling import FormerSettings, FormerUsers
 from ctl.plan.users import Users, shared
-from ctl.snapshot import Address, Member, NodeView, keys_by_database, lasting_keys, server_name
+from ctl.snapshot import Address, Member, NodeView, lasting_keys, server_name
 from ctl.text import quoted
 from node.resp.client import LinkError, ReplyError
 
@@ -118,7 +118,8 @@ def require_same_data(
     It `was_limited` if `prevent_evictions` has stepped in.
     """
     files = [loaded_file([*each.items()]) for each in (former.values, now)]
-    if _has_lost_keys(view.info, former.info):  # otherwise the files have moved along
+    has_moved = former.values.get("dir") != now.get("dir")
+    if shortfall := _shortfall(view, former.info, has_moved=has_moved):  # else the files have moved along
         files = [f"{files[0]} in {former.values.get('dir')}", f"{files[1]} in {now.get('dir')}"]
     require_same_file(str(view.address), files[0], files[1], "resume")
     text = f"{view.address} restarted with another maxmemory or policy"
@@ -132,16 +133,26 @@ def require_same_data(
         )
     if was_limited:
         raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
-    for kept, before, keys in (
-        (lasting_keys(view.info), lasting_keys(former.info), "keys without a TTL"),
-        (view.key_count, _expected_keys(view.info, former.info), "keys"),
+    if shortfall:
+        raise CtlError(
+            f"{view.address} restarted with {shortfall}, and may lack data",
+            "Unless they have expired or been deleted, restore them, and make the command keep the data "
+            "files. Then resume.",
+        )
+
+
+def _shortfall(view: NodeView, former: Mapping[str, str], *, has_moved: bool) -> str:
+    """How many keys are left, if too few. Clients hardly delete most of them, and one may be ctl's lock.
+
+    A node that `has_moved` to another directory must have all keys without a TTL.
+    """
+    for kept, before, keys, needs_all in (
+        (lasting_keys(view.info), lasting_keys(former), "keys without a TTL", has_moved),
+        (view.key_count, _expected_keys(view.info, former), "keys", False),
     ):
-        if 2 * kept < before - 1:
-            raise CtlError(
-                f"{view.address} restarted with {kept:,} of its {before:,} {keys}, and may lack data",
-                "Unless they have expired or been deleted, restore them, and make the command keep the data "
-                "files. Then resume.",
-            )
+        if kept < (before if needs_all else before // 2):
+            return f"{kept:,} of its {before:,} {keys}"
+    return ""
 
 
 def _expected_keys(info: Mapping[str, str], former: Mapping[str, str]) -> int:
@@ -149,12 +160,6 @@ def _expected_keys(info: Mapping[str, str], former: Mapping[str, str]) -> int:
     elapsed_ms = (int(info.get("server_time_usec", 0)) - int(former.get("server_time_usec", 0))) / 1000
     databases = (re.match(r"keys=(\d+),.*avg_ttl=(\d+)", text) for text in former.values())
     return sum(int(each[1]) for each in databases if each and not 0 < int(each[2]) < 2 * elapsed_ms)
-
-
-def _has_lost_keys(info: Mapping[str, str], former: Mapping[str, str]) -> bool:
-    """Keys with a TTL may have expired meanwhile, but hardly most of them. One may be ctl's lock."""
-    now, before = (sum(keys_by_database(each).values()) for each in (info, former))
-    return lasting_keys(info) < lasting_keys(former) or 2 * now < before - 1
 
 
 async def _restore_settings(fleet: Fleet, node: Address, before: Mapping[str, str]) -> list[str]:
