@@ -95,7 +95,7 @@ class _LearnedAddress(Address):
         return self.who
 
 
-class _PinnedAddress(Address):
+class _PinnedAddress(_LearnedAddress):
     shared: Pin
 
     @property
@@ -103,11 +103,11 @@ class _PinnedAddress(Address):
         return self.shared
 
 
-def pinned(addresses: Iterable[Address]) -> tuple[Address, ...]:
+def pinned(addresses: Collection[Address]) -> tuple[Address, ...]:
     """The same addresses with one new pin, which the first look through any of them sets."""
     pin, seeds = Pin(), tuple(_PinnedAddress(*address) for address in addresses)
-    for seed in seeds:
-        seed.shared = pin
+    for seed, address in zip(seeds, addresses, strict=True):
+        seed.shared, seed.who = pin, address.expected
     return seeds
 
 

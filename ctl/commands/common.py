@@ -315,7 +315,7 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
         known = replace(known, user=given.user, password=given.password)
     # A rediss:// URL of a node names no certificates, so the recorded ones stay.
     tls = given.tls if click.get_current_context().meta[TLS]["on"] else known.tls or given.tls
-    return ClusterTarget(cluster.seeds(cluster.nodes), replace(known, tls=tls), cluster)
+    return ClusterTarget(pinned(cluster.seeds(cluster.nodes)), replace(known, tls=tls), cluster)
 
 
 def _warn_of_ignored_directory(directory: Path) -> None:

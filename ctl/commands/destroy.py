@@ -45,7 +45,7 @@ def command(directory: Path, timeout: float, yes: bool, as_json: bool) -> None:
 def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) -> None:
     """Asks for confirmation first. Raises CtlError."""
     count = plural(len(cluster.nodes), "node")
-    shown = {*map(cluster.node_id, cluster.nodes)} - {""}
+    shown = {*map(cluster.own_id, cluster.nodes)} - {""}
     confirm(
         f"Stop {plural(len(cluster.running), 'running node')} and remove the data of {count} in "
         f"{cluster.directory}?",
@@ -53,8 +53,8 @@ def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) 
         as_json=as_json,
     )
     now = local.load(cluster.directory) or cluster
-    if shown and shown.isdisjoint(map(now.node_id, now.nodes)):
-        raise CtlError(f"{cluster.directory} no longer holds that cluster", "Nothing was removed.")
+    if shown and shown.isdisjoint(map(now.own_id, now.nodes)):
+        raise CtlError(f"{cluster.directory} no longer holds those nodes", "Nothing was removed.")
     cluster = local.mark_stopped(cluster)
     if left := run(lambda: local.stop(cluster.nodes, timeout_s=timeout, kill=True)):
         raise CtlError(f"cannot stop process {', '.join(map(str, left))}", "Nothing was removed.")

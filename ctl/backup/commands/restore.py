@@ -77,7 +77,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     if selection != EVERYTHING:
         with show.transfer_progress(quiet=as_json) as on_progress:
             source = run(lambda: with_selection(source, selection, on_progress), ends=ENDS)
-    into, plan = run(lambda: look_at(into, source, selection))
+    plan = run(lambda: look_at(into, source, selection))
     if dry_run:
         show_dry_run(plan, partial(predict_restore, into, source, selection), "restore", as_json=as_json)
         return

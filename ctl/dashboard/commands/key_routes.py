@@ -38,7 +38,6 @@ class KeyRoutes:
         self._snapshot = snapshot
         self._number = 0
         self._planned: Edit | None = None
-        self._planned_nodes = frozenset[str]()
 
     async def answer(self, what: str, request: object) -> Json:
         """`what` is one of `READS` and `EDITS`. Raises CtlError."""
@@ -78,7 +77,6 @@ class KeyRoutes:
         )
         commands = await edits.prepare(key, edit)
         self._number, self._planned = self._number + 1, edit
-        self._planned_nodes = key.session.snapshot.identities
         return {"number": str(self._number), "command": command_line(edit.db, commands)}
 
     async def _run(self, number: str) -> Json:
@@ -86,8 +84,6 @@ class KeyRoutes:
             raise CtlError("this plan is not the latest", "Make the plan again.")
         edit, self._planned = self._planned, None
         async with self._session(edit.db) as session:
-            if self._planned_nodes.isdisjoint(session.snapshot.identities):
-                raise CtlError("another cluster answers now", "Nothing was written. Refresh the key.")
             await edits.apply(RoutedKey(session, edit.key), edit)
         return {"done": True}
 

@@ -164,12 +164,17 @@ class LocalCluster:
     def _expected(self, node: LocalNode) -> Expected | None:
         if node.running:
             return None
+        own_id = self.own_id(node)
+        return Expected("sentinel" if node.is_sentinel else "node", own_id) if own_id else None
+
+    def own_id(self, node: LocalNode) -> str:
+        """The ID in the files of a cluster's node or a sentinel; empty if there is none."""
         if not node.is_sentinel:
-            return Expected("node", node_id) if (node_id := self.node_id(node)) else None
+            return self.node_id(node)
         with suppress(OSError):
             if found := re.search(rb'(?m)^sentinel myid "?(\w+)', self.conf_path(node).read_bytes()):
-                return Expected("sentinel", found[1].decode())
-        return None
+                return found[1].decode()
+        return ""
 
     def server_of(self, node: LocalNode) -> tuple[str, ...]:
         """The command that starts the node. Shoal's own nodes run in ctl's current Python environment, since

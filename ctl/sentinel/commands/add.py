@@ -56,7 +56,7 @@ def command(
         confirm(f"Have {where} {what} {before.primary.name}?", yes=yes, as_json=as_json)
     try:
         with progress_with_notes(quiet=as_json) as (on_event, notes):
-            added, snapshot = run(lambda: _add(target, before, where, sentinel, on_event, timeout))
+            added, snapshot = run(lambda: _add(target, where, sentinel, on_event, timeout))
     except AlreadyMemberError as already:
         if as_json:
             show(before, as_json=True, added=None)
@@ -68,13 +68,14 @@ def command(
 
 async def _add(
     target: SentinelTarget,
-    before: SentinelSnapshot,
     where: Address | None,
     is_sentinel: bool,
     on_event: OnEvent,
     timeout_s: float,
 ) -> tuple[Address, SentinelSnapshot]:
     async with target.watch.party() as party:
+        before = await party.look()  # the primary, or the sentinel behind an address, may be another by now
+        require_own_addresses(before.servers.members)
         if where is None:
             assert target.local is not None, "checked above"
             _, where = await start_one_more(target.local, before, on_event, is_sentinel=is_sentinel)

@@ -125,7 +125,7 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
     elif password is not None:
         kept = watch.sentinel_credentials
         watch = replace(watch, sentinel_credentials=replace(kept, user=None, password=password or None))
-    return SentinelTarget(watch, cluster)
+    return SentinelTarget(replace(watch, sentinels=pinned(watch.sentinels)), cluster)
 
 
 def local_sentinels(directory: Path, *, or_copy: bool = False) -> LocalCluster:

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from ctl.backup.commands.series import BackupLoop
-from shoal.testing import Cluster, Server
+from ctl.dashboard.commands.dashboard import Dashboard
+from ctl.dashboard.commands.key_routes import KeyRoutes
+from ctl.watch.execute import Sampler
+from shoal.testing import Cluster, Node, Server
+from small_clusters import send
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -74,6 +79,106 @@ def test_destroy_spares_a_cluster_created_during_its_question(
     monkeypatch.setattr("ctl.commands.destroy.confirm", recreate)
     assert "no longer holds" in ctl("destroy", status=1)
     ctl("status")
+
+
+@pytest.mark.parametrize("verb", ["import", "restore"])
+def test_nothing_is_written_to_a_local_cluster_created_during_the_question(
+    verb: str, ctl: Any, create: Any, node: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def recreate(*_: object, **__: object) -> None:
+        ctl("destroy", "--yes")
+        ctl("create", "--nodes=1", "--replicas=0", f"--base-port={port}")
+
+    port = create(1, 0)
+    node.call("SET", "key", "value")
+    ctl("backup", backup := str(tmp_path / "backup"), "--addr", node.address)
+    monkeypatch.setattr("ctl.backup.commands.restore.confirm", recreate)
+    assert "another cluster" in ctl(verb, node.address if verb == "import" else backup, "--replace", status=3)
+    assert send(port, "DBSIZE") == 0
+
+
+def test_an_import_reads_only_the_server_of_its_plan(
+    ctl: Any, node: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def replace(*_: object, **__: object) -> None:
+        source.kill()
+        source.restart()
+        source.call("SET", "key", "value")
+
+    monkeypatch.setattr("ctl.backup.commands.restore.confirm", replace)
+    with Node() as source:
+        assert "another server" in ctl("import", source.address, "--addr", node.address, "--scan", status=3)
+    assert node.call("DBSIZE") == 0
+
+
+def test_an_import_reads_only_the_cluster_of_its_plan(
+    ctl: Any, create: Any, node: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def replace(*_: object, **__: object) -> None:
+        rebuild(node)
+        node.call("SET", "a", "other")
+
+    port = create(1, 0)
+    monkeypatch.setattr("ctl.backup.commands.restore.confirm", replace)
+    ctl("import", node.address, "--replace", status=3)
+    assert send(port, "GET a") == "kept"
+
+
+@pytest.fixture
+def sentinel(watched: Any, free_run: Callable[[int], int]) -> tuple[str, Callable[..., None]]:
+    """The address of a primary's only sentinel, and a question during which both are created anew."""
+    port = free_run(2)
+    line = f"create --replicas=0 --sentinels=1 --quorum=1 --base-port={port} --sentinel-port={port + 1}"
+
+    def recreate(*_: object, yes: bool, **__: object) -> None:
+        if not yes:
+            watched("destroy", "--yes")
+            watched(*line.split())
+
+    watched(*line.split())
+    return f"127.0.0.1:{port + 1}", recreate
+
+
+def test_destroy_spares_sentinels_created_during_its_question(
+    watched: Any, sentinel: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ctl.commands.destroy.confirm", sentinel[1])
+    assert "no longer holds" in watched("destroy", status=1)
+    watched("status")
+
+
+@pytest.mark.parametrize("is_local", [False, True])
+def test_no_replica_is_added_once_other_sentinels_answer(
+    is_local: bool, watched: Any, sentinel: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    address, recreate = sentinel
+    monkeypatch.setattr("ctl.sentinel.commands.add.confirm", recreate)
+    with Node() as new:
+        where = () if is_local else ("--addr", address)
+        assert "another deployment" in watched("add", new.address, *where, status=3)
+        assert new.call("ROLE")[0] == b"master"
+
+
+def test_a_dashboard_edits_no_key_of_another_cluster(
+    ctl: Any, node: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def run(dashboard: Dashboard) -> None:
+        where, key = dashboard.where, {"key": "k", "type": "string", "action": "delete"}
+        async with aclosing(Sampler(where.credentials, where.seeds, interval_s=1)) as sampler:
+            sample = await sampler.sample()
+            routes = KeyRoutes(where.fleet, lambda: sample.snapshot)
+            planned: Any = await routes.answer("plan", key)
+            node.call("FLUSHALL")
+            rebuild(node)
+            node.call("SET", "k", "value")
+            sample = await sampler.sample()
+            assert sample.silent
+            await routes.answer("run", {"number": planned["number"]})
+
+    node.call("SET", "k", "value")
+    monkeypatch.setattr(Dashboard, "run", run)
+    ctl("dashboard", "--addr", f"localhost:{node.port}", status=3)
+    assert node.call("EXISTS", "k")
 
 
 def test_an_exported_address_beside_a_local_cluster_is_pointed_out(ctl: Any, node: Server, free_run) -> None:

@@ -106,18 +106,15 @@ def keys_in(file: SourceFile, on_bytes: Callable[[int], None]) -> Iterator[tuple
         raise unreadable(file.path, error) from error
 
 
-async def look_at(
-    into: RestoreTarget, source: RestoreSource, selection: KeySelection
-) -> tuple[RestoreTarget, RestorePlan]:
-    """Plans the restore, and ties the target to the nodes that answered. Raises CtlError."""
+async def look_at(into: RestoreTarget, source: RestoreSource, selection: KeySelection) -> RestorePlan:
+    """Plans the restore. Raises CtlError."""
     async with Fleet(into.credentials) as fleet:
         snapshot = await gather(fleet, into.seeds)
         databases = await databases_of(fleet, snapshot, selection)
         plan = plan_restore(source, snapshot, into.existing, 0, databases)
-        nodes = tuple(view.address for view in snapshot.views)
-        there = await shared_users(fleet, nodes)
+        there = await shared_users(fleet, (view.address for view in snapshot.views))
         risks = (*plan.risks, *early_expiry(snapshot, clock_step_ms()), *absent_users(source, there))
-        return replace(into, seeds=nodes), replace(plan, risks=risks)
+        return replace(plan, risks=risks)
 
 
 async def restore(
@@ -259,7 +256,7 @@ async def verify_counts(
     be those of `before`.
     """
     outcome = loader.outcome
-    snapshot = await gather(loader.routes.fleet, into.seeds)
+    snapshot = await gather(loader.routes.fleet, (view.address for view in before.views))
     counts = [member.view.key_count for member in snapshot.primaries if member.view]
     # The lock's key may have expired while its node was busy with a large value.
     routes = loader.routes
