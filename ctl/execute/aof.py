@@ -2,6 +2,8 @@
 
 Until the rewrite that `appendonly yes` starts has ended, a node has no AOF or an outdated one. Its
 configuration file must not make it start from that, so ctl waits before it saves the settings.
+INFO cannot tell that rewrite from a routine one. After a failure, only that one is scheduled again or
+leaves a size of 0.
 """
 
 from __future__ import annotations
@@ -31,10 +33,12 @@ async def await_aof(
         info = await _persistence(fleet, node)
         is_scheduled = info.get("aof_rewrite_scheduled") == "1"
         is_running = info.get("aof_rewrite_in_progress") == "1"
-        if not (is_new or (info.get("aof_base_size") == "0" and (is_scheduled or is_running))):
+        has_failed = info.get("aof_last_bgrewrite_status") == "err"
+        is_missing = has_failed and "0" in (info.get("aof_base_size"), info.get("aof_current_size"))
+        if not (is_new or is_missing or (info.get("aof_enabled") == "1" and (is_scheduled or is_running))):
             return
         if not (is_running or (is_scheduled and info.get("rdb_bgsave_in_progress") == "1")):
-            if info.get("aof_last_bgrewrite_status") == "err":
+            if has_failed:
                 raise NoAofError(f"{node} cannot write its AOF", "Its log says why.")
             if not is_scheduled:
                 return
