@@ -9,12 +9,14 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
+from ctl.execute.flushes import read_info
 from ctl.execute.local.cluster import READY_EVERY_S
 from ctl.execute.local.node_files import loaded_file
 from ctl.execute.restart import run_id_of
@@ -111,7 +113,7 @@ async def prevent_evictions(fleet: Fleet, node: Address, former: FormerSettings)
 
 
 def require_same_data(
-    view: NodeView, former: FormerSettings, now: Mapping[str, str], *, was_limited: bool
+    view: NodeView, former: FormerSettings, now: Mapping[str, str], then: str, *, was_limited: bool = False
 ) -> None:
     """Raises CtlError if its restart may have cost a shard's only node data, or may cost the next one.
 
@@ -119,11 +121,11 @@ def require_same_data(
     """
     files = [loaded_file([*each.items()]) for each in (former.values, now)]
     has_moved = former.values.get("dir") != now.get("dir")
-    if shortfall := _shortfall(view, former.info, has_moved=has_moved):  # else the files have moved along
+    if shortfall := shortfall_of(view, former.info, has_moved=has_moved):  # else the files have moved along
         files = [f"{files[0]} in {former.values.get('dir')}", f"{files[1]} in {now.get('dir')}"]
-    require_same_file(str(view.address), files[0], files[1], "resume")
+    require_same_file(str(view.address), files[0], files[1], then)
     text = f"{view.address} restarted with another maxmemory or policy"
-    remedy = "the files of all nodes match their running settings, and resume."
+    remedy = f"the files of all nodes match their running settings, and {then}."
     is_changed = was_limited or {*_LIMITS} & {*changed_settings(former.values, now)}
     if is_changed and int(view.info.get("evicted_keys", 0)):
         raise CtlError(
@@ -137,11 +139,11 @@ def require_same_data(
         raise CtlError(
             f"{view.address} restarted with {shortfall}, and may lack data",
             "Unless they have expired or been deleted, restore them, and make the command keep the data "
-            "files. Then resume.",
+            f"files. Then {then}.",
         )
 
 
-def _shortfall(view: NodeView, former: Mapping[str, str], *, has_moved: bool) -> str:
+def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool = False) -> str:
     """How many keys are left, if too few. Clients hardly delete most of them, and one may be ctl's lock.
 
     A node that `has_moved` to another directory must have all keys without a TTL.
@@ -160,6 +162,11 @@ def _expected_keys(info: Mapping[str, str], former: Mapping[str, str]) -> int:
     elapsed_ms = (int(info.get("server_time_usec", 0)) - int(former.get("server_time_usec", 0))) / 1000
     databases = (re.match(r"keys=(\d+),.*avg_ttl=(\d+)", text) for text in former.values())
     return sum(int(each[1]) for each in databases if each and not 0 < int(each[2]) < 2 * elapsed_ms)
+
+
+async def data_settings(fleet: Fleet, node: Address) -> dict[str, str]:
+    """What `require_same_data` needs for a local node, whose choice of file ctl has checked beforehand."""
+    return await readable_settings(fleet, node, "dir", *_LIMITS)
 
 
 async def _restore_settings(fleet: Fleet, node: Address, before: Mapping[str, str]) -> list[str]:
@@ -181,17 +188,26 @@ async def _restore_settings(fleet: Fleet, node: Address, before: Mapping[str, st
 
 
 class StateKeeper:
-    """Restores users and settings after restarts that should change neither. The methods raise CtlError."""
+    """Checks restarts that should change nothing, and if it `restores`, gives users and settings back.
 
-    def __init__(self, fleet: Fleet, everybody: Sequence[Address], on_note: Callable[[str], None]) -> None:
-        self._fleet, self._everybody, self._on_note = fleet, everybody, on_note
+    `only_copies` has, by node ID, the earlier views of the primaries without a replica. The methods raise
+    CtlError.
+    """
+
+    def __init__(
+        self, fleet: Fleet, everybody: Sequence[Address], on_note: Callable[[str], None], *, restores: bool
+    ) -> None:
+        self._fleet, self._everybody, self._on_note, self._restores = fleet, everybody, on_note, restores
+        self.only_copies: dict[str, NodeView] = {}
         self._former: dict[Member, tuple[FormerUsers, dict[str, str]]] = {}
 
     async def record(self, member: Member) -> None:
         assert member.address is not None, "it answered"
+        if not (self._restores or member.node_id in self.only_copies):
+            return
         own = await users_of(self._fleet, member.address) or {}
         users = FormerUsers(await run_id_of(self._fleet, member), own, shared(await self._others(member))[0])
-        self._former[member] = users, await readable_settings(self._fleet, member.address, "*")
+        self._former[member] = users, await self._settings(member.address)
 
     async def restore(self, timeout_s: float) -> None:
         """Waits for each recorded node, and restores it if it has restarted."""
@@ -200,13 +216,37 @@ class StateKeeper:
             assert member.address is not None, "it answered"
             if await self._run_id(member, timeout_s) == users.run_id:
                 continue
-            wanted = users.own
-            with suppress(UnreachableError):  # only a change on all other nodes counts
-                wanted = wanted and users.updated(await self._others(member))
-            for note in await restore_users(self._fleet, member.address, member.server, wanted):
-                self._on_note(note)
-            for note in await _restore_settings(self._fleet, member.address, settings):
-                self._on_note(note)
+            if self._restores:
+                wanted = users.own
+                with suppress(UnreachableError):  # only a change on all other nodes counts
+                    wanted = wanted and users.updated(await self._others(member))
+                for note in await restore_users(self._fleet, member.address, member.server, wanted):
+                    self._on_note(note)
+            if before := self.only_copies.get(member.node_id):  # first: its former dir may have the only copy
+                await self._require_data(member.address, before, settings, timeout_s)
+            if self._restores:
+                for note in await _restore_settings(self._fleet, member.address, settings):
+                    self._on_note(note)
+
+    async def _settings(self, node: Address) -> dict[str, str]:
+        return await (
+            readable_settings(self._fleet, node, "*") if self._restores else data_settings(self._fleet, node)
+        )
+
+    async def _require_data(
+        self, node: Address, before: NodeView, settings: Mapping[str, str], timeout_s: float
+    ) -> None:
+        former, now = FormerSettings(settings, before.info), await self._settings(node)
+        if await prevent_evictions(self._fleet, node, former):
+            self._on_note(
+                f"{node} restarted with another maxmemory. ctl set it back, but left its files alone."
+            )
+        with trio.move_on_after(timeout_s):
+            while (info := await read_info(self._fleet, node)).get("loading") != "0":
+                await trio.sleep(READY_EVERY_S)
+            require_same_data(replace(before, info=info), former, now, "try again")
+            return
+        raise CtlError(f"after {timeout_s:g} s {node} has not loaded its data; check its keys and settings")
 
     async def _run_id(self, member: Member, timeout_s: float) -> str:
         with trio.move_on_after(timeout_s):

@@ -31,7 +31,7 @@ class RollingRestart:
     """Restarts `members` in order. `everybody` has the addresses of all nodes of the cluster.
 
     `on_step` is called with the node's name as each step starts. A drill uses this class as a `Fault` whose
-    injection is the whole restart. `keeper` is for nodes that ctl cannot save first.
+    injection is the whole restart.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class RollingRestart:
         *,
         everybody: Sequence[Address],
         restarter: Restarter,
-        keeper: StateKeeper | None,
+        keeper: StateKeeper,
         fleet: Fleet,
         on_step: Callable[[str, str], None],
         interrupted: trio.Event,
@@ -84,14 +84,12 @@ class RollingRestart:
             await self._start(self._down)
 
     async def _restart(self, member: Member) -> None:
-        if self._keeper:
-            await self._keeper.record(member)
+        await self._keeper.record(member)
         self._on_step(member.name, f"stop {member.name}")
         self._down = member
         await self._restarter.stop(member)
         await self._start(member)
-        if self._keeper:
-            await self._keeper.restore(STEP_TIMEOUT_S)
+        await self._keeper.restore(STEP_TIMEOUT_S)
         self._on_step(member.name, f"{member.name} answers again")
         await until_well(self._fleet, self._everybody, len(self._everybody), STEP_TIMEOUT_S)
 

@@ -19,10 +19,12 @@ from typing import NoReturn
 import trio
 
 from ctl.errors import CtlError, RevertedError, UnreachableError
+from ctl.execute.aof import NoAofError, await_aof
 from ctl.execute.context import ChangeContext
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.former_state import (
     add_unsaved_users,
+    data_settings,
     former_values,
     prevent_evictions,
     require_same_data,
@@ -159,6 +161,11 @@ class _NodeUpgrade:
                 down = [] if node.running else [node]
                 await protect_replicas(cluster, down, self._context.fleet, self._note)
         context, seen = self._context, self._context.interruption
+        only_copy = None
+        if self._step.server and member.view and without_replica(snapshot, [member]):
+            only_copy = FormerSettings(
+                await data_settings(context.fleet, member.view.address), member.view.info
+            )
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
         ):
@@ -168,6 +175,8 @@ class _NodeUpgrade:
             cluster, _ = self._local()
             local.update(cluster, lambda now: now.seen(servers_of(after)))
         self._context.former[self._step.node] = member.server or self._step.before
+        if only_copy and (restarted := after.member(member.node_id)) and (view := restarted.view):
+            require_same_data(view, only_copy, await data_settings(context.fleet, view.address), "resume")
 
     def _has_it(self, member: Member) -> bool:
         """Whether an interrupted run has already upgraded this node.
@@ -224,7 +233,8 @@ class _NodeUpgrade:
         settings = await self._persistence(snapshot)
         try:
             require_persistence(member, settings)
-        except PlanError as error:
+            await await_aof(self._context.fleet, member.view.address, self._context.say)
+        except (PlanError, NoAofError) as error:
             raise RevertedError(error.text, error.hint) from error
         written = loaded_file([*settings.items()])
         if self._step.server:
@@ -428,7 +438,7 @@ class _NodeUpgrade:
                 f"`ctl cluster set-config` restores what it had: {values}."
             )
         if is_alone:
-            require_same_data(member.view, former, now, was_limited=was_limited)
+            require_same_data(member.view, former, now, "resume", was_limited=was_limited)
 
     async def _settings(self, member: Member) -> dict[str, str]:
         return await readable_settings(self._context.fleet, member.view.address, "*") if member.view else {}

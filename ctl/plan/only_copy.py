@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from ctl.plan.change import Leave, Move, Step
 from ctl.plan.steps import PlanError
@@ -83,3 +83,9 @@ def given_up(snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[Member]:
         elif isinstance(step, Move) and (source := snapshot.member(step.source)) and source.line.slots:
             left[step.source] = left.get(step.source, source.line.slots) - step.slots
     return [member for member in snapshot.members if member.node_id in left and not left[member.node_id]]
+
+
+def may_have_data_file(info: Mapping[str, str]) -> bool:
+    """False for a primary that has no AOF, has never saved or loaded a snapshot, and was never a replica."""
+    history = [info.get(name) for name in ("rdb_saves", "rdb_last_load_keys_loaded", "second_repl_offset")]
+    return history != ["0", "0", "-1"] or info.get("aof_enabled") == "1"

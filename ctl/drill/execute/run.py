@@ -32,10 +32,12 @@ from ctl.drill.plan.records import DrillRecords, DrillSetup, Stage, StageReached
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.plan.timeline import TimelineEvent, mark_of, sentinel_marks
 from ctl.errors import CtlError, StoppedByUserError
+from ctl.execute.aof import await_aof
 from ctl.execute.autopilot_status import holding_autopilot
 from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
-from ctl.execute.former_state import StateKeeper
+from ctl.execute.former_state import StateKeeper, shortfall_of
+from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded, save_data
 from ctl.execute.local.save_state import save_state
@@ -48,9 +50,10 @@ from ctl.plan.steps import Event, Note, OnEvent, StageDone, StageStarted, Waitin
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot
-from ctl.snapshot import Member
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.watch.execute import Sampler
 from ctl.watch.plan.events import Sample, events
+from gossip.slots import SlotSet
 
 WARM_UP_TIMEOUT_S = 20.0
 FINAL_READ_TIMEOUT_S = 20.0
@@ -109,7 +112,7 @@ class DrillRunner:
         self._replacement = self._make_replacement() if drill.kind == "replace-nodes" else None
         is_local = opts.cluster and all(each.address in opts.cluster.addresses for each in drill.victims)
         is_unsaved = opts.commands[0] and not (is_local or self._replacement)
-        self._keeper = StateKeeper(fleet, self._addresses, self._note) if is_unsaved else None
+        self._keeper = StateKeeper(fleet, self._addresses, self._note, restores=bool(is_unsaved))
         self._fault = self._replacement or self._make_fault()
         # A destroyed node takes its log with it.
         self._logs = LogCollector(opts.cluster) if opts.cluster and not self._replacement else None
@@ -189,8 +192,8 @@ class DrillRunner:
                     require_loaded(conf, loaded_file([*settings.items()]), member.name)
 
     async def _stages(self) -> None:
-        opts = self._opts
-        if (cluster := opts.cluster) and self._drill.kind in ("kill", "restart-rolling"):
+        opts, restarts = self._opts, self._drill.kind in ("kill", "restart-rolling")
+        if (cluster := opts.cluster) and restarts:
             victims = {member.address for member in self._drill.victims}
             nodes = [node for node in cluster.nodes if cluster.address(node) in victims]
             for note in await save_state(cluster, nodes, self._fleet):
@@ -198,14 +201,15 @@ class DrillRunner:
             await self._require_same_files(cluster)
         for risk in (*self._doubts, *(self._drill.risks if self._drill.kind == "slow-disk" else ())):
             self._records.add(VerdictNote(risk))
-        for view in (member.view for member in self._drill.saved_first if member.view):
-            await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
+        primaries = await self._secure_data() if restarts else []
         await self._stage("clients write to all shards", self._warm_up())
         if not (self._replacement or self._interrupted.is_set()):  # that one looks before each node
             await self._require_health()
+            if restarts:
+                await self._require_same_slots(primaries)
         if self._interrupted.is_set():
             raise KeyboardInterrupt
-        if self._keeper and not self._drill.outline.is_rolling:
+        if not self._drill.outline.is_rolling:
             for victim in self._drill.victims:
                 await self._keeper.record(victim)
         self._fault_at_s = time.time()
@@ -219,6 +223,7 @@ class DrillRunner:
         try:
             if is_restored:
                 await self._stage("all is well again", self._recover(opts.recover_timeout_s))
+                await self._require_keys(primaries)
                 self._reach("recovered")
         except CtlError as error:
             self._records.add(VerdictNote(error.text))
@@ -227,6 +232,43 @@ class DrillRunner:
         with trio.move_on_after(min(1.0, opts.warm_up_s)):
             await self._interrupted.wait()
         self._reach("stopped")
+
+    async def _look(self) -> ClusterSnapshot:
+        if self._opts.sentinels is None:
+            return await gather(self._fleet, self._addresses)
+        async with self._opts.sentinels[0].party() as party:
+            return (await party.look()).servers
+
+    async def _secure_data(self) -> list[Member]:
+        """Has the primaries that will restart write their files, and returns them. Raises CtlError.
+
+        It precedes the warm-up, so the drill's own keys do not count.
+        """
+        await self._require_health()
+        now = await self._look()
+        primaries = self._drill.restarted_primaries(now)
+        for view in (member.view for member in primaries if member.view):
+            await await_aof(self._fleet, view.address)
+        for view in (member.view for member in self._drill.saved_first(now) if member.view):
+            await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
+        self._keeper.only_copies = {m.node_id: m.view for m in without_replica(now, primaries) if m.view}
+        return primaries
+
+    async def _require_same_slots(self, primaries: Sequence[Member]) -> None:
+        """A snapshot lacks the keys that have moved in since. Raises CtlError."""
+        saved = {each.node_id: each.line.slots for each in primaries}
+        for member in self._drill.saved_first(await self._look()):
+            if member.line.importing or member.line.slots - saved.get(member.node_id, SlotSet()):
+                raise CtlError(f"{member.name} is receiving slots, and has no AOF", "No fault was injected.")
+
+    async def _require_keys(self, primaries: Sequence[Member]) -> None:
+        """Replicas may have copied a primary that returned without its files. Raises CtlError."""
+        for before in (each for each in primaries if each.node_id not in self._keeper.only_copies):
+            view = next(
+                (each.view for each in (await self._look()).members if each.name == before.name), None
+            )
+            if view and before.view and (left := shortfall_of(view, before.view.info)):
+                raise CtlError(f"the shard of {before.name} has only {left}")
 
     async def _stage(self, title: str, work: Awaitable[T]) -> T:
         began_s = trio.current_time()
@@ -292,10 +334,9 @@ class DrillRunner:
         self._reach("healed")
 
     async def _restore(self) -> bool:
-        """Whether the nodes that a command has restarted have their users and settings again."""
+        """Whether the nodes that have restarted have their data, users and settings again."""
         try:
-            if self._keeper:
-                await self._keeper.restore(self._opts.recover_timeout_s)
+            await self._keeper.restore(self._opts.recover_timeout_s)
         except CtlError as error:
             self._note(f"{error.text}. {error.hint}".strip())
             return False

@@ -17,6 +17,7 @@ from ctl.node_names import split_names
 from ctl.plan.durable import is_durable
 from ctl.plan.failover import find_one
 from ctl.plan.findings.finding import names
+from ctl.plan.only_copy import may_have_data_file
 from ctl.plan.rolling import (
     outages,
     require_fit_replicas,
@@ -25,6 +26,7 @@ from ctl.plan.rolling import (
     restart_order,
     without_replica,
 )
+from ctl.plan.steps import PlanError
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, Member
 from ctl.text import count, listed
 
@@ -73,7 +75,31 @@ class Drill:
     majority: int | None = 0  # the index of the side with a majority of the voters; None if there is none
     details: tuple[str, ...] = ()  # sentences that are shown below the title
     autopilot: Spec | None = None  # set if the drill runs an autopilot of its own
-    saved_first: tuple[Member, ...] = ()  # victims whose shard depends on their snapshot
+    refuses_empty: bool = False  # see `plan_drill`
+
+    def restarted_primaries(self, now: ClusterSnapshot) -> list[Member]:
+        """The victims that are stopped while they own slots, as they are `now`.
+
+        Raises PlanError if the plan did not show that for one of them.
+        """
+
+        def among(snapshot: ClusterSnapshot) -> list[Member]:
+            ids = {each.node_id for each in self.victims}
+            owners = [each for each in snapshot.members if each.node_id in ids and each.line.slots]
+            return owners if self.kind == "kill" else without_replica(snapshot, owners)
+
+        planned = {each.node_id for each in among(self.snapshot)}
+        for member in (found := among(now)):
+            if member.node_id not in planned:
+                raise PlanError(
+                    f"the shard of {member.name} has changed since the plan", "No fault was injected."
+                )
+        return found
+
+    def saved_first(self, now: ClusterSnapshot) -> list[Member]:
+        """The victims whose shard depends on their snapshot. A command may kill one before its final save."""
+        found = self.restarted_primaries(now)
+        return [each for each in found if _returns_to_snapshot(now, each, refuses_empty=self.refuses_empty)]
 
     @property
     def snapshot(self) -> ClusterSnapshot:
@@ -154,7 +180,14 @@ def _plan(
             f"{each.name} has no AOF, so it is saved first; later writes may be lost." for each in saved
         )
         return Drill(
-            kind, title, (victim,), everybody, lasts_s, fears, by_sentinels=by_sentinels, saved_first=saved
+            kind,
+            title,
+            (victim,),
+            everybody,
+            lasts_s,
+            fears,
+            by_sentinels=by_sentinels,
+            refuses_empty=refuses_empty,
         )
     if kind == "pause":
         victim = _one_primary(snapshot, named)
@@ -196,13 +229,13 @@ def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, refuses_e
 
     The replicas of a Shoal cluster refuse to copy a primary only if it returns empty.
     """
-    if victim.view is None or not victim.view.key_count or victim.view.info.get("aof_enabled") == "1":
+    if victim.view is None or victim.view.info.get("aof_enabled") == "1":
         return False
-    info, replicas = victim.view.info, snapshot.replicas_of(victim.node_id)
-    history = [info.get(name) for name in ("rdb_saves", "rdb_last_load_keys_loaded", "second_repl_offset")]
-    has_no_file = history == ["0", "0", "-1"]
+    if not victim.view.key_count and victim.view.info.get("number_of_libraries", "0") == "0":
+        return False
+    replicas = snapshot.replicas_of(victim.node_id)
     would_refuse = replicas and refuses_empty and all(each.server.startswith("shoal") for each in replicas)
-    return bool(victim.line.slots) and not (has_no_file and would_refuse)
+    return bool(victim.line.slots) and (may_have_data_file(victim.view.info) or not would_refuse)
 
 
 _LOSS = "Writes that it acknowledged but had not sent to a replica are lost."
@@ -270,13 +303,9 @@ def _rolling(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
     """Replicas first; then each primary, whose replica takes over before it is stopped."""
     victims = restart_order(snapshot, named)
     alone = without_replica(snapshot, victims)
-    # The operator's command may kill a node before its final save ends.
-    saved = tuple(each for each in alone if _returns_to_snapshot(snapshot, each, refuses_empty=False))
     nodes = count(len(victims), "node")
     title = f"restart {nodes} one by one, replicas first, primaries after a graceful failover"
-    return Drill(
-        "restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, outages(alone), saved_first=saved
-    )
+    return Drill("restart-rolling", title, tuple(victims), (snapshot.members,), 0.0, outages(alone))
 
 
 def _replacement(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:

@@ -31,7 +31,8 @@ def test_the_first_primary_with_a_replica_is_killed_unless_another_is_named(clus
 def test_a_rolling_restart_saves_the_primaries_without_a_replica(clusters: Any) -> None:
     specs = [replace(each, info={"db0": "keys=1,expires=0"}) for each in clusters.three_shards()]
     del specs[3]  # the replica of the first
-    assert names(plan_drill(clusters.build(*specs), "restart-rolling").saved_first) == [0]
+    snapshot = clusters.build(*specs)
+    assert names(plan_drill(snapshot, "restart-rolling").saved_first(snapshot)) == [0]
 
 
 def test_a_fault_lasts_longer_than_its_detection(clusters: Any) -> None:

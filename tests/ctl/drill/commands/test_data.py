@@ -1,0 +1,105 @@
+"""A drill does not pass, or go on, at the cost of the cluster's own data."""
+
+from __future__ import annotations
+
+import resource
+import secrets
+import subprocess
+from typing import Any
+
+import pytest
+from redis import Redis
+
+from ctl.drill.execute.run import DrillRunner
+from programs import program
+from small_clusters import Create, send
+
+pytestmark = pytest.mark.extended
+
+BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
+KILL = ("kill", "--duration", "0.1", *BRIEFLY)
+ROLLING = ("restart-rolling", *BRIEFLY)
+
+
+@pytest.fixture
+def drill(ctl: Any) -> Any:
+    return type(ctl)(ctl.directory, "drill")
+
+
+@pytest.mark.parametrize(("verb", "replicas"), [(KILL, 0), (KILL, 1), (ROLLING, 0)])
+def test_a_lost_data_file_fails_the_drill(
+    verb: tuple[str, ...], replicas: int, drill: Any, create: Create, redis_server_path: str
+) -> None:
+    port = create(1 + replicas, replicas, "--server", redis_server_path)
+    send(port, "SET b kept", "SET c kept")
+    home, stop = drill.directory / str(port), f"{program('redis-cli')} -p {port} SHUTDOWN NOSAVE"
+    start = f"rm {home}/dump.rdb; {redis_server_path} {home}/node.conf --daemonize yes"
+    try:
+        said = drill(
+            *verb, f"--addr=127.0.0.1:{port}", "--fault-command", stop, "--heal-command", start, status=1
+        )
+    finally:
+        subprocess.run(stop.split(), check=False)
+    assert "0 of its 3 keys" in " ".join(said.split())
+
+
+@pytest.mark.parametrize("verb", [ROLLING, ("upgrade", "--allow-outage", "--yes")])
+def test_an_edit_that_evicts_keys_stops_the_restarts(
+    verb: tuple[str, ...], ctl: Any, drill: Any, create: Create, redis_server_path: str
+) -> None:
+    port = create(1, 0, "--server", redis_server_path)
+    send(port, "SETRANGE large 10000000 x")
+    with (ctl.directory / str(port) / "node.conf").open("a") as conf:
+        conf.write("maxmemory 8mb\nmaxmemory-policy allkeys-lru\n")
+    assert "has evicted keys" in (drill if verb is ROLLING else ctl)(*verb, status=1)
+
+
+def test_a_victim_that_was_promoted_during_the_question_is_spared(
+    ctl: Any, drill: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    replica = str(create(2, 1) + 1)
+    monkeypatch.setattr("ctl.drill.commands.common.confirm", lambda *_, **__: ctl("failover", replica))
+    assert "has changed since the plan" in drill(*KILL, replica, status=1)
+
+
+def test_a_library_that_arrives_during_the_question_is_saved(
+    drill: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def load(*_: object, **__: object) -> None:
+        with Redis(port=port) as client:
+            client.function_load("#!lua name=l\nredis.register_function('f', function() return 7 end)")
+
+    send(port := create(1, 0), "DEL a")
+    monkeypatch.setattr("ctl.drill.commands.common.confirm", load)
+    drill(*KILL)
+    assert send(port, "FCALL f 0") == 7
+
+
+def test_no_node_is_restarted_from_an_outdated_aof(
+    ctl: Any, drill: Any, create: Create, redis_server_path: str
+) -> None:
+    port = create(1, 0, "--server", redis_server_path)
+    for value in ("yes", "no"):
+        ctl("set-config", "appendonly", value, "--yes")
+    [node] = ctl.cluster.nodes
+    resource.prlimit(node.process.pid, resource.RLIMIT_CORE, (0, 0))
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (200_000, 200_000))
+    send(port, f"SET large {secrets.token_hex(500_000)}", "CONFIG SET appendonly yes")
+    assert "cannot write its AOF" in ctl("set-config", "timeout", "77", "--yes", status=1)
+    drill(*KILL, status=1)
+    assert "cannot write its AOF" in ctl("upgrade", "--allow-outage", "--yes", status=1)
+    assert "appendonly yes" not in ctl.cluster.conf_path(node).read_text()
+    assert send(port, "EXISTS large") == 1
+
+
+def test_a_victim_that_receives_slots_after_its_save_is_spared(
+    drill: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(2, 0)
+
+    async def move(_: DrillRunner) -> None:
+        for each in (port + 1, port):
+            send(each, f"CLUSTER SETSLOT 0 NODE {send(port + 1, 'CLUSTER MYID')}")
+
+    monkeypatch.setattr(DrillRunner, "_warm_up", move)
+    assert "is receiving slots" in drill(*KILL, str(port + 1), status=1)
