@@ -132,7 +132,7 @@ class Rebuilder:
             users=manifest.users,
             nodes=manifest.nodes,
             time_ms=moment.time_ms,
-            missing=inexact,
+            missing=inexact | _inexact_ttls(changes),
         )
 
     async def _read_log(self, until_ms: int | None) -> tuple[Lineage, Checkpoint, int]:
@@ -162,7 +162,9 @@ class Rebuilder:
             TransferMeter(self.on_progress, f"checking snapshot {number + 1} of {len(paths)}").add(0)
             base = await self.archive.base_file(self.point, path.base)
             _require_memory(loaded_bytes(base, path.base.keys, path.base.server))
-            file = ChangeFile(self.scratch / f"{number}.aof", base, path, self.options.original_names)
+            file = ChangeFile(
+                self.scratch / f"{number}.aof", base, path, self.options.original_names, self.selection
+            )
             await trio.to_thread.run_sync(file.begin)
             files.append(file)
             for extent in path.extents:
@@ -220,6 +222,13 @@ def _limitations(paths: Sequence[ReplayPath]) -> list[str]:
             "may be missing."
         ]
     return []
+
+
+def _inexact_ttls(changes: Sequence[ChangeFile]) -> dict[str, str]:
+    for key in (each.restarted_ttl for each in changes if each.restarted_ttl is not None):
+        why = "Redis before 7.0 replicates only the TTL, which has started anew; expired keys may be back"
+        return {f"expiry times set since the backup, such as that of {name_of(key)!r}": why}
+    return {}
 
 
 def _inexact_vectors(

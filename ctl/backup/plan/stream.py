@@ -28,6 +28,7 @@ NOT_REPEATABLE = frozenset(
     b"sort eval evalsha georadius georadiusbymember geosearchstore zrangestore".split()
 )
 """These may read keys that they do not name, or give another result on another server."""
+RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
 RENEWING = frozenset(b"persist expire pexpire expireat pexpireat hpersist hpexpireat hsetex".split())
 """These can save data from expiry, which a cluster without import-mode may have removed already."""
 _ARGUMENTS_PER_KEY = {b"del": 1, b"unlink": 1, b"mset": 2, b"msetnx": 2, b"ts.madd": 3}

@@ -46,8 +46,7 @@ _EXPIRING_MEMBERS = (b"expiremember", b"expirememberat", b"pexpirememberat")  # 
 _QUIET = rules.IGNORED | {b"select"}  # a new primary begins its stream with SELECT
 _LEAVING_KEY = frozenset(b"set incr incrby decr decrby hset hincrby lpush rpush sadd zadd xadd".split())
 """Frequent commands after which their key exists, so the cluster need not be asked."""
-_RELATIVE = frozenset({b"expire", b"pexpire", b"setex", b"psetex"})
-_TIMED = _RELATIVE.union(
+_TIMED = rules.RELATIVE.union(
     b"set pexpireat expireat restore restore-asking msetex hsetex hpexpireat hexpireat hgetex getex".split()
 )
 """The commands that may carry an expiry time."""
@@ -442,7 +441,7 @@ def _on_time(name: bytes, argv: Argv, shift_ms: int, *, is_late: bool) -> Argv |
         return None if (is_late and is_relative) or (shift_ms and b"exat" in options) else argv
     if name == b"pexpireat":
         return _shifted(argv, 2, shift_ms) if shift_ms else argv
-    if name in _RELATIVE:
+    if name in rules.RELATIVE:
         return None if is_late else argv
     is_relative = (
         name.startswith(b"restore") and argv[2] != b"0" and b"ABSTTL" not in map(bytes.upper, argv[4:])

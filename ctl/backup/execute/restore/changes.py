@@ -18,8 +18,10 @@ from ctl.backup.execute.restore.load import restore_command
 from ctl.backup.plan.archive.lineage import Extent, ReplayPath
 from ctl.backup.plan.archive.records import Chunk
 from ctl.backup.plan.backup import BackupError
-from ctl.backup.plan.stream import FLUSHING, IGNORED, Argv, database, databases
+from ctl.backup.plan.selection import EVERYTHING, KeySelection
+from ctl.backup.plan.stream import FLUSHING, IGNORED, RELATIVE, Argv, database, databases
 from ctl.execute.rdb import Cutter, Entry
+from ctl.plan.engines import is_since
 from gossip.slots import key_slot
 from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch
 from node.formats.rdb.errors import RdbError
@@ -45,10 +47,16 @@ class ChangeFile:
     """The commands that lead from the snapshot `base` to the end of `path`.
 
     `original_names` undoes rename-command, by lower-case new name. The methods raise BackupError, OSError.
+    `restarted_ttl` is a selected key with a relative TTL, as Redis before 7.0 sends them.
     """
 
     def __init__(
-        self, aof: Path, base: Path, path: ReplayPath, original_names: Mapping[bytes, bytes]
+        self,
+        aof: Path,
+        base: Path,
+        path: ReplayPath,
+        original_names: Mapping[bytes, bytes],
+        selection: KeySelection = EVERYTHING,
     ) -> None:
         self.aof = aof
         self.base = base
@@ -59,6 +67,10 @@ class ChangeFile:
         self._original_names = original_names
         self._limits_entries_read = _limits_entries_read(path.base.server)
         self._inspected = _INSPECTED.union(original_names, [b"xgroup"] if self._limits_entries_read else [])
+        self.restarted_ttl: bytes | None = None
+        self._selection = selection
+        if path.base.server.startswith("redis ") and not is_since(path.base.server, ("redis", (7,))):
+            self._inspected |= RELATIVE | {b"set", b"restore", b"restore-asking"}
         self._scanner = AofScanner(skips_empty_lines=True)
         self._selected = 0
 
@@ -127,6 +139,9 @@ class ChangeFile:
         if name == b"xgroup" and self._limits_entries_read:
             counts = [value for option, value in pairwise(argv[5:]) if option.lower() == b"entriesread"]
             return [argv, *((b"EVAL", _LIMIT_ENTRIES_READ, b"1", *argv[2:5], each) for each in counts[-1:])]
+        is_selected = self._selection.target_db(self._selected) is not None
+        if is_selected and _has_relative_ttl(name, argv) and self._selection.matches(argv[1]):
+            self.restarted_ttl = argv[1]
         if name == b"select":
             self._selected = database(argv[-1])
         self.databases |= databases(argv, self._selected)
@@ -134,6 +149,12 @@ class ChangeFile:
         if flushes_indexes and not self.shard.server.startswith("shoal"):  # Shoal propagates their removal
             return [argv, _DROP_SEARCH_DEFINITIONS]
         return [argv]
+
+
+def _has_relative_ttl(name: bytes, argv: Argv) -> bool:
+    if name.startswith(b"restore"):
+        return argv[2] != b"0" and b"absttl" not in map(bytes.lower, argv[4:])
+    return name in RELATIVE or (name == b"set" and not {b"ex", b"px"}.isdisjoint(map(bytes.lower, argv[3:])))
 
 
 def _limits_entries_read(server: str) -> bool:

@@ -22,9 +22,9 @@ def stream(*lines: str) -> bytes:
     return b"".join(encode_command(line.split()) for line in lines)
 
 
-def change_file(folder: Path, *extents: Extent) -> ChangeFile:
+def change_file(folder: Path, *extents: Extent, server: str = "redis 8.8.0") -> ChangeFile:
     (base := folder / "base.rdb").write_bytes(IN_DATABASE_3)
-    path = ReplayPath(SimpleNamespace(databases={}, server="redis 8.8.0"), extents)
+    path = ReplayPath(SimpleNamespace(databases={}, server=server), extents)
     file = ChangeFile(folder / "changes.aof", base, path, {})
     file.begin()
     return file
@@ -67,3 +67,11 @@ async def test_an_import_counts_before_its_end_is_reported(tmp_path: Path) -> No
     assert [(each.key, each.string) for each in items if type(each) is Entry] == [(b"b", b"imported")]
     [catalog] = [each.data for each in items if type(each) is Catalog]
     assert (b"kept" in catalog, b"flushed" in catalog) == (True, False)
+
+
+@pytest.mark.parametrize("line", ["SET k v PX 9", "expire k 9", "SETEX k 9 v", "RESTORE k 9 v"])
+def test_a_relative_ttl_of_old_redis_is_noticed(line: str, tmp_path: Path) -> None:
+    data = stream(line, "SET a ex", "PEXPIREAT a 9", "RESTORE a 0 v", "RESTORE a 9 v ABSTTL")
+    file = change_file(tmp_path, Extent("id", 0, len(data)), server="redis 6.2.14")
+    file.add(Chunk(Position("id", 0), data))
+    assert file.restarted_ttl == b"k"
