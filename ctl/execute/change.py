@@ -300,6 +300,7 @@ async def locked_context(
                 lock=lock,
                 secrets=where.secrets,
                 ignore_maxmemory=where.ignore_maxmemory,
+                renew_ids=change.verb == "remove-node",
             )
 
 

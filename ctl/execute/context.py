@@ -39,7 +39,8 @@ class ChangeContext:
     `secrets` are passwords that ctl was given. `marks` has a client id for each node, taken just after it got
     a new password. With `ignore_maxmemory`, nodes are given data even if they have no capacity for it.
     `joins_replica` says that a node which joins becomes a replica next.
-    With `renew_ids`, a removed node gets a new id, since the members refuse its old one for a minute.
+    With `renew_ids`, a removed node gets a new id, since the members refuse its old one for a minute,
+    and running verbs would take its next cluster for this one.
     With `delete_first`, a local node that leaves is deleted before it is forgotten, which cannot be undone.
     `record_users` writes to the journal for the current step; `recorded_users` is what an earlier run wrote.
     The same holds for settings, whose record is cleared with None.

@@ -16,6 +16,7 @@ from ctl.execute.gather import gather_only, pause_after, refused, view_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
+from ctl.execute.local.node_files import save_data
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import keeping_edits, save_state
@@ -53,7 +54,7 @@ from ctl.plan.create import require_empty
 from ctl.plan.durable import CONFIRMED, POLICY
 from ctl.plan.failover import find_one
 from ctl.plan.membership import plan_attach, plan_join, plan_leave
-from ctl.plan.only_copy import require_other_copy, require_outsider
+from ctl.plan.only_copy import may_have_data_file, require_other_copy, require_outsider
 from ctl.plan.passwords import DEFAULT, SENTINELS, AddPassword, AwaitLogins, DropPasswords, hash_of, is_among
 from ctl.plan.records import lacking_records
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
@@ -311,6 +312,7 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
         )
     if member is not None:
         require_other_copy(snapshot, member)
+        await _save_receivers(context, snapshot, member)
     is_reused = any(v.address == step.address and v.myself.node_id != step.node for v in snapshot.views)
     if step.address is not None and step.stop and not is_reused:
         await local_growth.end_node(_local(context), step.address.port, remove=context.delete_first)
@@ -328,6 +330,29 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
     for view in snapshot.views:
         if view.address in left:
             await _prepare_reuse(context, view)
+
+
+async def _save_receivers(context: ChangeContext, snapshot: ClusterSnapshot, leaver: Member) -> None:
+    """The leaver's file may be the only one with the keys that it has given away. Raises CtlError.
+
+    If an earlier change has moved them, any primary may have them.
+    """
+    seat = context.roster.seat(leaver.node_id)
+    if not (seat and seat.primary is None and leaver.view and may_have_data_file(leaver.view.info)):
+        return
+    for view in (
+        m.view for m in snapshot.slot_owners if m.view and (not seat.slots or m.line.slots & seat.slots)
+    ):
+        settings = await readable_settings(context.fleet, view.address, "save")
+        if view.info.get("aof_enabled") == "1" or not settings.get("save"):
+            continue
+        context.say(f"save {view.address}")
+        try:
+            await save_data(context.fleet, view.address)
+        except CtlError as error:
+            if not isinstance(error.__cause__, ReplyError):
+                raise
+            context.note(f"Moved keys are in no file until the next snapshot: {error.text}.")
 
 
 async def _prepare_reuse(context: ChangeContext, view: NodeView) -> None:

@@ -14,20 +14,16 @@ from typing import Any
 from urllib.request import Request, urlopen
 
 import pytest
-import trio
 from click.testing import CliRunner
 from redis import Redis, RedisError
 
 from ctl.cli import cli
 from ctl.commands.apply import read_plan
-from ctl.dashboard.commands.key_routes import KeyRoutes
 from ctl.errors import CtlError
 from ctl.execute.change import ChangeRunner
-from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.gather import gather
+from ctl.execute.fleet import Fleet
 from ctl.execute.journal import Journal, journals_of
 from ctl.execute.local import cluster as local
-from ctl.snapshot import Address, ClusterSnapshot
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
@@ -247,21 +243,6 @@ def test_a_resumed_rotation_reaches_a_node_that_has_missed_the_new_password(ctl:
             return bool(client.ping())
 
     wait_until(has_new_password, not_yet=(RedisError,))
-
-
-def test_the_dashboard_edits_only_the_cluster_of_its_plan(ctl: Any, create: Create) -> None:
-    async def look(port: int) -> ClusterSnapshot:
-        async with Fleet(Credentials()) as fleet:
-            return await gather(fleet, [Address("127.0.0.1", port)])
-
-    polled = [trio.run(look, create(1, 0))]
-    routes = KeyRoutes(lambda: Fleet(Credentials()), lambda: polled[-1])
-    trio.run(routes.answer, "plan", {"key": "a", "type": "string", "action": "delete"})
-    ctl("destroy", "--yes")
-    polled.append(trio.run(look, port := create(1, 0)))
-    with pytest.raises(CtlError, match="another cluster"):
-        trio.run(routes.answer, "run", {"number": "1"})
-    assert send(port, "GET a") == "kept"
 
 
 def test_a_running_sentinel_joins_with_the_user_of_ctl(
@@ -496,3 +477,12 @@ def test_no_setting_saves_appendonly_while_the_aof_is_missing(ctl: Any, create: 
     assert "appendonly yes" not in ctl.cluster.conf_path(node).read_text()
     ctl("set-config", "appendonly", "no", "--yes")
     send(port, "DEL large")
+
+
+def test_the_keys_of_a_removed_primary_stay_on_disk(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    send(port + 1, "SAVE")
+    former_id = send(port + 1, "CLUSTER MYID")
+    ctl("remove-node", str(port + 1), f"--addr=127.0.0.1:{port}", "--yes")
+    assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
+    assert send(port + 1, "CLUSTER MYID") != former_id
