@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from ctl.errors import UnreachableError
 
@@ -15,18 +16,42 @@ class OtherClusterError(UnreachableError):
     """An address no longer leads to the cluster or server that this run has looked at."""
 
 
+def is_related(known: Collection[str], members: Iterable[str], owners: Collection[str]) -> bool:
+    """Whether these `members` and slot `owners` continue the cluster that had the `known` IDs.
+
+    One common ID is too little, since a removed node may keep its ID and join another cluster.
+    """
+    common = {*members}.intersection(known)
+    return bool(common) and (not owners or not common.isdisjoint(owners) or 2 * len(common) > len(known))
+
+
+class Answer(NamedTuple):
+    """The IDs that one server reports. `owners` are those with slots; None outside of a cluster."""
+
+    ids: Collection[str]
+    owners: Collection[str] | None = None
+
+
 @dataclass(slots=True)
 class Pin:
     """The IDs that one run has seen of its cluster or server; none before the first look."""
 
     ids: frozenset[str] = frozenset()
 
-    def require(self, address: str, answers: Iterable[Collection[str]], kind: str = "cluster") -> None:
-        """Learns the IDs of each answer that has a known one. Raises OtherClusterError if none has."""
-        related = [ids for ids in answers if not self.ids or not self.ids.isdisjoint(ids)]
-        if not related:
+    def accepts(self, answers: Iterable[Answer]) -> bool:
+        """Whether any is related. Learns their IDs, except from a node that may be joining other nodes."""
+        related = [
+            each for each in answers if not self.ids or is_related(self.ids, each.ids, each.owners or ())
+        ]
+        self.ids = self.ids.union(
+            *(ids for ids, owners in related if owners or owners is None or not self.ids)
+        )
+        return bool(related)
+
+    def require(self, address: str, answers: Iterable[Answer], kind: str = "cluster") -> None:
+        """Raises OtherClusterError unless it `accepts` them."""
+        if not self.accepts(answers):
             raise OtherClusterError(
                 f"{address} now leads to another {kind}, or to one that was rebuilt",
                 "Check the address. If it is right, run the command again.",
             )
-        self.ids = self.ids.union(*related)

@@ -19,7 +19,7 @@ from functools import cached_property, lru_cache
 from typing import Literal, NamedTuple
 
 from ctl.node_names import Identity, matching
-from ctl.pin import Pin
+from ctl.pin import Answer, Pin
 from gossip.node_lines import NodeFields, parse_slots, split_reply
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
@@ -103,17 +103,15 @@ class _PinnedAddress(_LearnedAddress):
         return self.shared
 
 
-def pinned(addresses: Collection[Address]) -> tuple[Address, ...]:
-    """The same addresses with one new pin, which the first look through any of them sets."""
-    pin, seeds = Pin(), tuple(_PinnedAddress(*address) for address in addresses)
+def pinned(addresses: Collection[Address], pin: Pin | None = None) -> tuple[Address, ...]:
+    """The same addresses with one pin. The first look through any of them sets a new one."""
+    pin, seeds = pin or Pin(), tuple(_PinnedAddress(*address) for address in addresses)
     for seed, address in zip(seeds, addresses, strict=True):
         seed.shared, seed.who = pin, address.expected
     return seeds
 
 
-def require_pinned(
-    seeds: Iterable[Address], answers: Iterable[Collection[str]], kind: str = "cluster"
-) -> None:
+def require_pinned(seeds: Iterable[Address], answers: Iterable[Answer], kind: str = "cluster") -> None:
     """Checks the IDs in the answers against the seeds' pin, if any. Raises OtherClusterError."""
     for seed in seeds:
         if seed.pin:

@@ -14,6 +14,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.steady_time import steady_ms
+from ctl.pin import Answer
 from ctl.plan.clusters import clusters_in
 from ctl.snapshot import (
     OTHER_NODE,
@@ -104,7 +105,7 @@ async def gather(
     seeds = list(seeds)
     found = await _explore(fleet, seeds, patience_s, lambda address: address)
     cluster = _one_cluster(found, {seed.expected.id for seed in seeds if seed.expected})
-    require_pinned(seeds, (view.by_id for view in cluster.views))
+    require_pinned(seeds, (Answer(view.by_id, view.owners()) for view in cluster.views))
     return cluster
 
 

@@ -34,6 +34,7 @@ from ctl.importing.execute.live import LiveImport
 from ctl.importing.execute.preconditions import inspect_target
 from ctl.importing.execute.run import ImportOptions, inspect_server, require_same_server, run_import
 from ctl.importing.plan import Mode, plan_reopening
+from ctl.pin import Pin
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.sources.commands import (
@@ -142,14 +143,14 @@ def _reopen(source: str, *, dry_run: bool, options: dict[str, Any]) -> None:
         raise UsageError(f"--reopen copies nothing, so --{given[0].replace('_', '-')} makes no sense with it")
     as_json = options["as_json"]
     known = source_credentials(options)
-    node = source_address(source)
-    if dry_run:
+    node, pin = source_address(source), Pin()
+    if dry_run or not options["yes"]:
         with at_source(known):
-            run(lambda: reopen(known, node, dry_run=True))
+            run(lambda: reopen(known, node, pin, dry_run=True))
     if not wanted(plan_reopening(str(node)), dry_run=dry_run, yes=options["yes"], as_json=as_json):
         return
     with at_source(known):
-        nodes = run(lambda: reopen(known, node), ends=ENDS)
+        nodes = run(lambda: reopen(known, node, pin), ends=ENDS)
     if as_json:
         say(json_output.text({"done": True, "take_writes": [str(node) for node in nodes]}))
     else:

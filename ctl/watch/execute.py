@@ -14,7 +14,8 @@ from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
 from ctl.execute.slots.estimate import count_keys_in
 from ctl.inspection import SlotMigration, parse_migrations
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from ctl.pin import Pin
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, pinned
 from ctl.watch.plan.events import OpenMove, Sample
 from ctl.watch.plan.metrics import parse_times
 from gossip.slots import SlotSet
@@ -31,7 +32,8 @@ class Sampler:
         self, credentials: Credentials, seeds: Sequence[Address], *, interval_s: float, times: bool = False
     ) -> None:
         self._fleet = Fleet(credentials, timeout_s=max(0.2, min(PATIENCE_S, interval_s)))
-        self._seeds = set(seeds)
+        self._pin = Pin()
+        self._seeds = {*pinned(seeds, self._pin)}
         self._last: Sample | None = None
         self._knows_migrations: dict[str, bool] = {}
         self._asks_times = times
@@ -54,7 +56,8 @@ class Sampler:
             self._last = replace(self._last, at_s=at_s, clock_s=clock_s, silent=error.text)
             return self._last
         # All members become seeds, so that any one that is still up next time leads to the others.
-        self._seeds = {member.address for member in snapshot.members if member.address} | self._seeds
+        members = [member.address for member in snapshot.members if member.address]
+        self._seeds = {*pinned(members, self._pin)} | self._seeds
         moving = await self._moving(snapshot)
         migrations = await self._migrations(snapshot)
         times = await self._times(snapshot) if self._asks_times else {}

@@ -5,16 +5,17 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 
+from ctl.pin import is_related
 from ctl.plan.clusters import clusters_in
 from ctl.plan.create import in_cluster
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, owners
 from ctl.text import listed
 
 
 def known_cluster(clusters: Iterable[ClusterSnapshot], known: Collection[str]) -> ClusterSnapshot | None:
-    """The cluster in which most of the `known` ids answer; None if none of them has such a member."""
-    related = [each for each in clusters if not each.identities.isdisjoint(known)]
+    """The cluster in which most of the `known` ids answer; None if none is related to them."""
+    related = [each for each in clusters if is_related(known, each.identities, owners(each))]
     return max(related, key=lambda each: sum(v.myself.node_id in known for v in each.views), default=None)
 
 

@@ -30,6 +30,7 @@ from pathlib import Path
 
 from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, slots_of
 from ctl.errors import CtlError
+from ctl.pin import is_related
 from ctl.text import count
 from gossip.slots import SlotSet
 
@@ -143,12 +144,13 @@ def next_number(backups: Iterable[SavedBackup]) -> int:
 def series_of(backups: Iterable[SavedBackup], nodes: Iterable[str]) -> list[SavedBackup]:
     """The series of backups that belongs to the cluster of these nodes, latest first."""
     series: list[SavedBackup] = []
-    known = set(nodes)
+    known, owners = set(nodes), set[str]()
     for each in sorted(backups, key=_order, reverse=True):
-        theirs = set(each.manifest.nodes)
-        if each.manifest.number and 2 * len(theirs & known) >= max(1, min(len(theirs), len(known))):
+        theirs, primaries = set(each.manifest.nodes), {shard.primary for shard in each.manifest.shards}
+        has_half = 2 * len(theirs & known) >= max(1, min(len(theirs), len(known)))
+        if each.manifest.number and has_half and is_related(theirs, known, owners or known):
             series.append(each)
-            known = theirs
+            known, owners = theirs, primaries
     return series
 
 

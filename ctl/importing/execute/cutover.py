@@ -24,11 +24,14 @@ import trio
 
 from ctl.backup.execute.restore.preconditions import require_commands
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute.aof import NoAofError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
+from ctl.execute.users import rewrite_config
+from ctl.pin import Answer, Pin
 from ctl.plan.loss_signs import calls_in
-from ctl.snapshot import Address, Expected, parse_info, server_name
+from ctl.snapshot import Address, Expected, parse_info, pinned, server_name
 from ctl.sources.execute.hints import require_data_server
 from ctl.sources.plan.origin import is_keydb
 from node.resp.client import LinkError, ReplyError
@@ -264,13 +267,21 @@ def _promoted(node: Address) -> CtlError:
     )
 
 
-async def _nodes_of(fleet: Fleet, node: Address) -> tuple[tuple[Address, ...], tuple[Address, ...]]:
+def server_ids(info: Mapping[str, str]) -> frozenset[str]:
+    if "proxy_missing_shards" in info:  # any node of its cluster may answer
+        return frozenset()
+    ids = (info.get(name, "") for name in ("run_id", "master_replid", "master_replid2"))
+    return frozenset(each for each in ids if each.strip("0"))
+
+
+async def _nodes_of(fleet: Fleet, node: Address, pin: Pin) -> tuple[tuple[Address, ...], tuple[Address, ...]]:
     """All nodes of a cluster, or else the primary and its replicas: `node` may have become one of those."""
     info = await _info(fleet, node)
     require_data_server(node, info)
     if info.get("cluster_enabled") == "1":
-        snapshot = await gather(fleet, [node])
+        snapshot = await gather(fleet, pinned([node], pin))
         return tuple(member.address for member in snapshot.members if member.address is not None), ()
+    pin.require(str(node), [Answer(server_ids(info))], "server")
     if info.get("role") != "slave":
         return (node,), replicas_of(info)
     expected = Expected("replica", info["master_replid"])
@@ -280,12 +291,14 @@ async def _nodes_of(fleet: Fleet, node: Address) -> tuple[tuple[Address, ...], t
     return (primary,), tuple({node, *replicas_of(info)})
 
 
-async def reopen(credentials: Credentials, node: Address, *, dry_run: bool = False) -> tuple[Address, ...]:
+async def reopen(
+    credentials: Credentials, node: Address, pin: Pin, *, dry_run: bool = False
+) -> tuple[Address, ...]:
     """Lets a server, or its whole cluster, accept writes again. Raises CtlError if a node is unreachable."""
     async with Fleet(credentials) as fleet:
         node = await past_proxy(fleet, node)
         try:
-            primaries, replicas = await _nodes_of(fleet, node)
+            primaries, replicas = await _nodes_of(fleet, node, pin)
         except LinkError as error:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
         except ReplyError as error:
@@ -310,7 +323,13 @@ async def _save_reopening(fleet: Fleet, node: Address) -> None:
     """
     with suppress(ReplyError, LinkError):  # it may have no writable file
         if server_name(await _info(fleet, node, "server")).lower().startswith("shoal"):
-            await fleet.call(node, "CONFIG", "REWRITE")
+            try:
+                await rewrite_config(fleet, node, is_valkey=False)
+            except NoAofError as error:
+                raise CtlError(
+                    f"the source accepts writes again, but ctl has not saved that: {error.text}",
+                    f"{error.hint} Then run CONFIG REWRITE on its nodes, or a restart may close it again.",
+                ) from error
 
 
 def replicas_of(info: Mapping[str, str]) -> tuple[Address, ...]:

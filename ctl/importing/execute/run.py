@@ -40,12 +40,12 @@ from ctl.execute.replication_link import link_errors, open_link
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
-from ctl.importing.execute.cutover import refusing, replicas_of
+from ctl.importing.execute.cutover import refusing, replicas_of, server_ids
 from ctl.importing.execute.optional_types import rare_at
 from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import Leftovers, Mode
-from ctl.pin import Pin
+from ctl.pin import Answer, Pin
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.loss_signs import is_stale
 from ctl.plan.steps import PlanError
@@ -155,22 +155,15 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         is_keydb=is_keydb(info),
         is_stale=is_stale(info),
         closed=closed,
-        server_ids=_server_ids(info),
+        server_ids=server_ids(info),
     )
-
-
-def _server_ids(info: dict[str, str]) -> frozenset[str]:
-    if "proxy_missing_shards" in info:  # any node of its cluster may answer
-        return frozenset()
-    ids = (info.get(name, "") for name in ("run_id", "master_replid", "master_replid2"))
-    return frozenset(each for each in ids if each.strip("0"))
 
 
 async def require_same_server(order: ImportOptions, origin: DataSource) -> None:
     """Raises CtlError if a standalone source's address now leads to a server with another history."""
     if origin.node and origin.server_ids:
         now = await inspect_server(order, origin.node)
-        Pin(origin.server_ids).require(str(origin.node), [now.server_ids], "server")
+        Pin(origin.server_ids).require(str(origin.node), [Answer(now.server_ids)], "server")
 
 
 def _cluster(node: Address, snapshot: ClusterSnapshot, *, closed: bool) -> DataSource:

@@ -12,6 +12,7 @@ from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import hint_for, nobody_answers
 from ctl.execute.steady_time import steady_ms
+from ctl.pin import Answer
 from ctl.sentinel.snapshot import (
     DownServers,
     Fields,
@@ -90,7 +91,9 @@ class SentinelConnections:
         self._name = self._name or self.watch.name or await self._only_name()
         views, silent = await self._ask_sentinels(self._name)
         peers = {peer["runid"] for view in views for peer in view.peers if peer.get("runid")}
-        require_pinned(self.watch.sentinels, [peers | {view.sentinel_id for view in views}], "deployment")
+        require_pinned(
+            self.watch.sentinels, [Answer(peers | {view.sentinel_id for view in views})], "deployment"
+        )
         return views, silent
 
     async def _only_name(self) -> str:

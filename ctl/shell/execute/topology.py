@@ -16,6 +16,7 @@ from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials
 from ctl.execute.gather import behind_proxy, hint_for, nobody_answers, reply_text
 from ctl.execute.identity import IdentityError
+from ctl.pin import Answer, Pin
 from ctl.sentinel.execute.gather import MonitoredPrimary, ask_sentinel
 from ctl.sentinel.snapshot import primary_address, server_addresses
 from ctl.shell.execute.connections import Pool, Value
@@ -46,6 +47,7 @@ class Topology:
         self.owners: list[Address | None] = [None] * SLOT_COUNT
         self.unsharded = range(0)
         self._candidates = list(seeds)
+        self._pin = Pin()
         self._keeps_home = False
         self._pool = Pool(credentials)
         self._lock = trio.Lock()
@@ -166,7 +168,7 @@ class Topology:
             return
         facts = parse_info(info.decode(errors="replace")) if isinstance(info, bytes) else {}
         view = NodeView(node, parse_cluster_nodes(lines.decode(errors="replace")), {}, facts)
-        if self.view and self.view.by_id.keys().isdisjoint(view.by_id):  # a seed may lead elsewhere by now
+        if not self._pin.accepts([Answer(view.by_id, view.owners())]):  # a seed may lead elsewhere by now
             raise IdentityError(str(node), f"{OTHER_NODE}: {view.myself.node_id[:8]} instead of a member")
         self._learn(view)
 

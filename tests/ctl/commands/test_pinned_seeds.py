@@ -8,8 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
 from ctl.backup.commands.series import BackupLoop
+from ctl.cli import cli
 from ctl.dashboard.commands.dashboard import Dashboard
 from ctl.dashboard.commands.key_routes import KeyRoutes
 from ctl.watch.execute import Sampler
@@ -97,8 +99,9 @@ def test_nothing_is_written_to_a_local_cluster_created_during_the_question(
     assert send(port, "DBSIZE") == 0
 
 
-def test_an_import_reads_only_the_server_of_its_plan(
-    ctl: Any, node: Server, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("option", ["--scan", "--reopen"])
+def test_an_import_keeps_to_the_server_of_its_plan(
+    option: str, ctl: Any, node: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def replace(*_: object, **__: object) -> None:
         source.kill()
@@ -107,7 +110,7 @@ def test_an_import_reads_only_the_server_of_its_plan(
 
     monkeypatch.setattr("ctl.backup.commands.restore.confirm", replace)
     with Node() as source:
-        assert "another server" in ctl("import", source.address, "--addr", node.address, "--scan", status=3)
+        assert "another server" in ctl("import", source.address, "--addr", node.address, option, status=3)
     assert node.call("DBSIZE") == 0
 
 
@@ -188,3 +191,54 @@ def test_an_exported_address_beside_a_local_cluster_is_pointed_out(ctl: Any, nod
     assert "--dir is ignored" in ctl("status", "--addr", node.address, "--dir", str(ctl.directory))
     assert "ignored" not in ctl("status", "--addr", node.address)
     assert "SHOAL_ADDR is ignored" in ctl("stop", SHOAL_ADDR=node.address)
+
+
+def test_nothing_is_changed_while_two_clusters_are_selected(ctl: Any, create: Any, node: Server) -> None:
+    def status(line: str, address: str = node.address) -> int:
+        return (
+            CliRunner()
+            .invoke(cli, line, input="DEL k", env={**ctl.environment, "SHOAL_ADDR": address})
+            .exit_code
+        )
+
+    port = create(1, 0)
+    node.call("SET", "k", "value")
+    for line in (
+        "shell",
+        "shell FLUSHALL",
+        f"shell --dir {ctl.directory} --addr {node.address} DEL k",
+        "cluster call FLUSHALL SYNC",
+        "cluster call CONFIG SET maxmemory 1",
+        "cluster set-config maxmemory 1 --dry-run",
+        "cluster destroy --yes",
+    ):
+        assert status(line) == 2, line
+    assert (node.call("DBSIZE"), send(port, "DBSIZE")) == (1, 1)
+    for line in (
+        "shell GET k",
+        "cluster call DBSIZE",
+        "cluster call CONFIG GET port",
+        f"shell --addr {node.address}",
+    ):
+        assert status(line) == 0, line
+    for line in ("shell FLUSHALL", "cluster destroy --yes"):
+        assert status(line, f"localhost:{port}") == 0, line
+
+
+def test_a_node_that_joins_another_cluster_takes_no_verb_along(
+    ctl: Any, create: Any, node: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def move(*_: object, yes: bool, **__: object) -> None:
+        ctl("stop", str(port))
+        send(port + 1, "CLUSTER RESET SOFT")
+        ctl("add-node", moved, "--replica", "--addr", node.address, "--yes")
+
+    port, folder = create(2, 1), tmp_path / "backups"
+    moved = f"127.0.0.1:{port + 1}"
+    backup = ("backup", str(folder), "--keep-last", "1", "--addr", moved)
+    ctl(*backup)
+    node.call("SET", "a", "theirs")
+    monkeypatch.setattr("ctl.backup.commands.restore.confirm", move)
+    assert "another cluster" in ctl("restore", str(folder), "--addr", moved, "--replace", status=3)
+    ctl(*backup)
+    assert len(list(folder.glob("*/manifest.json"))) == 2

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import resource
+import secrets
 import signal
 import threading
 from collections.abc import Callable, Iterator
@@ -18,6 +20,7 @@ from redis.exceptions import ResponseError
 
 from ctl.execute.fleet import Fleet
 from ctl.importing.execute.cutover import REFUSING, SourceWrites
+from ctl.snapshot import parse_info
 from shoal.testing import Cluster, Node
 from waiting import PACE_S, wait_until
 
@@ -210,6 +213,18 @@ def test_a_reopened_source_stays_open_after_a_crash(target: Any) -> None:
         source.kill()
         source.restart()
         source.call("SET", "a", 1)
+
+
+def test_reopening_saves_no_appendonly_without_an_aof(target: Any) -> None:
+    with Node(config={"repl-diskless-sync-delay": 0}) as source:
+        source.call("SET", "large", secrets.token_hex(500_000))
+        target("import", source.address, "--cutover", "--yes")
+        info = parse_info(source.call("INFO", "server").decode())
+        resource.prlimit(int(info["process_id"]), resource.RLIMIT_FSIZE, (200_000, 200_000))
+        source.call("CONFIG", "SET", "appendonly", "yes")
+        assert "cannot write its AOF" in target("import", source.address, "--reopen", "--yes", status=1)
+        assert "appendonly yes" not in Path(info["config_file"]).read_text()
+        source.kill()
 
 
 @pytest.mark.parametrize("step", ["pause", "refuse"])

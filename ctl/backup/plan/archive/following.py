@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Set
 
 from ctl.backup.plan.archive.records import Position
+from ctl.pin import is_related
 from ctl.snapshot import ClusterSnapshot, Member
 
 
@@ -14,7 +15,7 @@ def own_cluster(snapshot: ClusterSnapshot, known: Set[str]) -> ClusterSnapshot:
     An address may now belong to a node that was removed, or to another cluster. The owners of slots say who
     is a member.
     """
-    ours = [view for view in snapshot.views if view.owners() and not known.isdisjoint(view.by_id)]
+    ours = [view for view in snapshot.views if view.owners() and is_related(known, view.by_id, view.owners())]
     owners = [view for view in ours if view.myself.slots] or ours
     members = {node_id for view in owners for node_id in view.by_id}
     views = tuple(view for view in snapshot.views if view.myself.node_id in members)
