@@ -13,11 +13,11 @@ from pathlib import Path
 import click
 
 from ctl.backup.execute.archive.verify import summarize, verify_archive
-from ctl.backup.execute.files import partial_directory, read_manifest, verify
+from ctl.backup.execute.files import read_manifest, verify
 from ctl.backup.execute.schedule import RestoreTest
 from ctl.backup.execute.segments.folder import has_archive
 from ctl.backup.execute.series import is_here, read_all, read_record, record_check, write_record
-from ctl.backup.execute.store import HINTS, FetchError, ObjectStore
+from ctl.backup.execute.store import HINTS, FetchError, ObjectStore, directory_for
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.archive.summary import ArchiveSummary
 from ctl.backup.plan.backup import BackupError, Manifest
@@ -53,7 +53,7 @@ def files_of(where: Path, store: ObjectStore) -> Iterator[Path]:
         return
     if not store.fetch:
         raise UsageError(f"the files of {where.name} are in a store", HINTS["fetch"])
-    with partial_directory(where) as copy:
+    with directory_for(where, taken.manifest.size_bytes if taken else 0) as copy:
         name, manifest = (taken.store_name, taken.manifest) if taken else (where.name, None)
         run(partial(store.get, name, copy, manifest), ends=ENDS)
         yield copy

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import DiskFullError, partial_directory, remove_abandoned, verify
+from ctl.backup.execute.files import DiskFullError, remove_abandoned, verify
 from ctl.backup.execute.restore.trial import try_restore
 from ctl.backup.execute.segments.retention import needed_backups, prune_stopped_archive, replaced_points
 from ctl.backup.execute.segments.sealed import Report
@@ -34,7 +34,7 @@ from ctl.backup.execute.series import (
     remove,
     write_record,
 )
-from ctl.backup.execute.store import ObjectStore
+from ctl.backup.execute.store import ObjectStore, directory_for
 from ctl.backup.execute.take import BackupRequest, take_backup
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, TransferProgress
 from ctl.backup.plan.series import (
@@ -84,7 +84,7 @@ class RestoreTest:
             directory = folder / taken.name
             try:
                 if taken.record.stored:
-                    directory = stack.enter_context(partial_directory(directory))
+                    directory = stack.enter_context(directory_for(directory, taken.manifest.size_bytes))
                     with _reading_upload(folder, taken):
                         await self.store.get(taken.store_name, directory, taken.manifest)
                         await trio.to_thread.run_sync(verify, directory, taken.manifest)

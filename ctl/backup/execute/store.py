@@ -16,7 +16,7 @@ from __future__ import annotations
 import shutil
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -116,8 +116,7 @@ class ObjectStore:
         """
         backup, manifest = folder / taken.name, taken.manifest
         size_bytes = max(shard.size_bytes for shard in manifest.shards)
-        fits = has_room(folder, size_bytes)
-        with partial_directory(backup) if fits else scratch_directory(size_bytes) as directory:
+        with directory_for(backup, size_bytes) as directory:
             await self._get_manifest(taken.store_name, directory, manifest)
             for shard in manifest.shards:
                 await self.get_file(taken.store_name, shard.file, path := directory / shard.file)
@@ -160,6 +159,11 @@ HINTS = {
     "fetch": "Give --fetch-with COMMAND.",
     "remove": "Give --remove-with COMMAND.",
 }
+
+
+def directory_for(backup: Path, size_bytes: int) -> AbstractContextManager[Path]:
+    """A temporary directory for fetched files: beside the backup, unless that disk is full."""
+    return partial_directory(backup) if has_room(backup.parent, size_bytes) else scratch_directory(size_bytes)
 
 
 @contextmanager

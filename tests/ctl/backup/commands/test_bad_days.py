@@ -190,10 +190,15 @@ def test_stored_changes_are_restored_from_a_full_disk(
         wait_until(lambda: any(each.record.stored for each in series.read_all(folder)[0]))
         assert running.stop() == 0
     full = usage._replace(free=0)
-    monkeypatch.setattr(shutil, "disk_usage", lambda path: full if folder in Path(path).parents else usage)
+    monkeypatch.setattr(
+        shutil, "disk_usage", lambda path: full if Path(path).is_relative_to(folder) else usage
+    )
     elsewhere = f"case $BACKUP_FILE in {folder}/*) exit 1;; esac; {fetch}"
     restore(ctl, target, folder, "--at", "latest", "--fetch-with", elsewhere)
     assert target.call("GET", "key") == b"value"
+    target.call("FLUSHALL")
+    restore(ctl, target, folder, "--fetch-with", elsewhere)
+    ctl("backup", "--verify", str(folder), "--fetch-with", elsewhere)
 
 
 def test_an_archiver_with_one_backup_asks_for_space(
