@@ -88,4 +88,6 @@ def given_up(snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[Member]:
 def may_have_data_file(info: Mapping[str, str]) -> bool:
     """False for a primary that has no AOF, has never saved or loaded a snapshot, and was never a replica."""
     history = [info.get(name) for name in ("rdb_saves", "rdb_last_load_keys_loaded", "second_repl_offset")]
-    return history != ["0", "0", "-1"] or info.get("aof_enabled") == "1"
+    started_s = int(info.get("server_time_usec", 0)) // 1_000_000 - int(info.get("uptime_in_seconds", 0))
+    has_saved = int(info.get("rdb_last_save_time", 0)) > started_s + 1  # CONFIG RESETSTAT clears rdb_saves
+    return history != ["0", "0", "-1"] or has_saved or info.get("aof_enabled") == "1"

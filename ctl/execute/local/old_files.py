@@ -12,6 +12,9 @@ its `stop_record`. There are three outcomes:
 Sentinels make every other primary a replica of the one that their files name. Those files may predate a
 failover, so such a primary is judged in the same way.
 
+A node may also start after an outdated replica has taken over. Both may have writes of their own by then, so
+its data is kept.
+
 An unattended start must end an outage. So it keeps a Shoal replica's data instead of refusing, and goes on
 if a copy cannot be made.
 """
@@ -97,7 +100,9 @@ async def protect_replicas(
 ) -> None:
     """Keeps the data that the start of `nodes` may overwrite. Raises CtlError, as `require_current_files`."""
     demoted = await _require_current_sentinels(cluster, nodes, fleet)
-    for replica in (*await require_current_files(cluster, nodes, fleet, unattended=unattended), *demoted):
+    undecided = await require_current_files(cluster, nodes, fleet, unattended=unattended)
+    overtaken = [node for node in nodes if await _is_overtaken(cluster, node, nodes, fleet)]
+    for replica in {node.port: node for node in (*undecided, *demoted, *overtaken)}.values():
         path = loaded_path(conf := cluster.conf_path(replica))[1]
         try:
             if (await info_of(cluster, replica, fleet)).get("loading") == "0":
@@ -114,6 +119,30 @@ async def protect_replicas(
     for node in nodes:
         if not (node.is_sentinel or _is_shoal(cluster, node)) and cluster.has_files(node):
             _keep_ignored_snapshot(cluster.conf_path(node), on_event)
+
+
+async def _is_overtaken(
+    cluster: LocalCluster, node: LocalNode, starting: Sequence[LocalNode], fleet: Fleet
+) -> bool:
+    """Whether a stopped node will follow a new primary whose history lacks its position, if that is known."""
+    if node.is_sentinel or not cluster.has_files(node):
+        return False
+    name = await _primary_name(cluster, node, fleet)
+    if cluster.watched:
+        others = [each for each in cluster.servers if each.running and str(each.port) != name]
+    elif siblings := {*_replicas_of(cluster, node, name or cluster.node_id(node))} - {cluster.node_id(node)}:
+        others = [n for n in cluster.nodes if cluster.node_id(n) in siblings and (n in starting or n.running)]
+    else:
+        return False
+    for other in others:
+        if not cluster.has_files(other) or await _primary_name(cluster, other, fleet):
+            continue
+        own, new = await _data(cluster, node, fleet), await _data(cluster, other, fleet)
+        if math.isinf(own.offset) and (final := final_position(cluster, node)):
+            own = own._replace(history=((final["master_replid"], int(final["master_repl_offset"])),))
+        if own.history and not new.contains(own):
+            return await _is_protected(cluster, node, new, fleet, will_run=True)
+    return False
 
 
 async def _require_current_sentinels(
@@ -225,11 +254,7 @@ async def require_current_files(
 
     async def is_replaced(name: str, replica: LocalNode, own: _Data) -> bool:
         """Whether another replica has taken over, which this one has not learned yet."""
-        siblings = (
-            named
-            if cluster.watched
-            else re.findall(rf"(?m)^(\w+) \S+ \S+ {name} ", _members(cluster, replica))
-        )
+        siblings = named if cluster.watched else _replicas_of(cluster, replica, name)
         for other in (named[each] for each in siblings if each in named and each != name):
             is_primary = cluster.has_files(other) and not await _primary_name(cluster, other, fleet)
             if is_primary and (other.running or not own.is_ahead_of(await _data(cluster, other, fleet))):
@@ -302,6 +327,11 @@ async def _primary_name(cluster: LocalCluster, node: LocalNode, fleet: Fleet) ->
 def _saved_primary(cluster: LocalCluster, node: LocalNode) -> str:
     found = re.search(r" myself,\S+ (\w+)", _members(cluster, node))
     return found[1] if found else ""
+
+
+def _replicas_of(cluster: LocalCluster, node: LocalNode, primary_id: str) -> list[str]:
+    """Their IDs, according to the node's file."""
+    return re.findall(rf"(?m)^(\w+) \S+ \S+ {primary_id} ", _members(cluster, node))
 
 
 def _members(cluster: LocalCluster, node: LocalNode) -> str:

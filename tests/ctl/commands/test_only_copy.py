@@ -237,6 +237,7 @@ def test_sentinels_keep_the_replica_of_an_emptied_primary(
     local.launch(watched.cluster, watched.cluster.servers[:1])
     removal = ("remove", str(port + 1), "--yes")
     wait_until(lambda: "does not answer" not in watched(*removal, status=None), "the primary is back")
+    wait_until(lambda: "sentinel-" in str(send(port, "CLIENT LIST")), "the sentinel has reconnected")
     assert "has lost" in watched(*removal, status=1)
 
 
