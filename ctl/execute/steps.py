@@ -61,7 +61,7 @@ from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import Event, Plan, Waiting
 from ctl.plan.voters import SWITCH_BACK, before_leaving, is_superseded, voter_steps
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
-from ctl.text import listed
+from ctl.text import listed, name_of
 from node.resp.client import ConnectionLost, LinkError, ReplyError, TlsFailed
 
 
@@ -189,10 +189,26 @@ async def _join(context: ChangeContext, step: Join) -> None:
     ids = {view.myself.node_id for view in members}
     if not {line.node_id for line in newcomer.others} & ids:
         require_empty([newcomer])
+        if step.node and server_name(newcomer.info).startswith("shoal"):
+            await _drop_definitions(context, newcomer.address)
     await _make_durable(context, newcomer, members)
     await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
     await _copy_functions(context, [view for view in members if view.myself.slots], newcomer)
     await _note_differences(context, members, newcomer)
+
+
+async def _drop_definitions(context: ChangeContext, node: Address) -> None:
+    """Search definitions merge by time, so a newcomer's would replace or delete those of the cluster."""
+    names, reset = await context.fleet.pipeline(node, [("FT._LIST",), ("CLUSTER", "RESET", "SOFT")])
+    own = [name_of(each) for each in names if isinstance(each, bytes)] if isinstance(names, list) else []
+    if isinstance(reset, ReplyError):
+        if own:
+            raise refused(node, "CLUSTER RESET, which drops its own search indexes", reset)
+        context.note(
+            f"{node} refuses CLUSTER RESET, so an index that was dropped there may be dropped everywhere."
+        )
+    elif own:
+        context.note(f"{node} gets the cluster's search indexes in place of its own: {listed(own)}.")
 
 
 async def _note_differences(context: ChangeContext, members: list[NodeView], newcomer: NodeView) -> None:

@@ -25,6 +25,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.journal import Journal, journals_of
 from ctl.execute.local import cluster as local
 from programs import program
+from shoal.testing import Cluster
 from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
 from waiting import wait_until
@@ -486,3 +487,31 @@ def test_the_keys_of_a_removed_primary_stay_on_disk(ctl: Any, create: Create) ->
     ctl("remove-node", str(port + 1), f"--addr=127.0.0.1:{port}", "--yes")
     assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
     assert send(port + 1, "CLUSTER MYID") != former_id
+
+
+def test_a_joining_node_changes_no_search_index(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    send(port, "FT.CREATE i SCHEMA ours TEXT", "FT.CREATE j SCHEMA ours TEXT")
+    with Cluster(shards=1, replicas=0) as other:
+        (new := other.nodes[0]).call("CLUSTER", "RESET", "HARD")
+        send(new.port, "FT.CREATE i SCHEMA other TEXT", "FT.CREATE j SCHEMA other TEXT", "FT.DROPINDEX j")
+        assert "in place of its own: i" in ctl("add-node", new.address, "--yes")
+        wait_until(lambda: len(new.call("FT._LIST")) == 2, "it has the cluster's indexes")
+        assert all("ours" in str(send(port, f"FT.INFO {name}")) for name in "ij")
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_a_primary_that_an_outdated_replica_has_replaced_keeps_a_copy(
+    ctl: Any, create: Create, appendonly: str
+) -> None:
+    port = create(2, 1, "--server", program("redis-server"), f"--node-option=appendonly={appendonly}")
+    wait_until(lambda: send(port + 1, "DBSIZE"), "the replica has the key")
+    ctl("stop", str(port + 1))
+    send(port, "SET later kept")
+    ctl("stop")
+    ctl("start", str(port + 1), "--timeout=1", status=None)
+    wait_until(lambda: send(port + 1, "CLUSTER FAILOVER TAKEOVER"), not_yet=(RedisError,))
+    ctl("start")
+    [kept] = (ctl.directory / str(port)).glob("kept-*")
+    ctl("import", str(kept), "--skip-existing", "--yes")
+    assert send(port + 1, "GET later") == "kept"
