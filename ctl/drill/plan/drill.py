@@ -229,13 +229,17 @@ def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, refuses_e
 
     The replicas of a Shoal cluster refuse to copy a primary only if it returns empty.
     """
-    if victim.view is None or victim.view.info.get("aof_enabled") == "1":
+    info = victim.view.info if victim.view else {}
+    has_aof = (
+        info.get("aof_enabled") == "1" and info.get("aof_last_bgrewrite_status") != "err"
+    )  # or a stale one
+    if victim.view is None or has_aof:
         return False
-    if not victim.view.key_count and victim.view.info.get("number_of_libraries", "0") == "0":
+    if not victim.view.key_count and info.get("number_of_libraries", "0") == "0":
         return False
     replicas = snapshot.replicas_of(victim.node_id)
     would_refuse = replicas and refuses_empty and all(each.server.startswith("shoal") for each in replicas)
-    return bool(victim.line.slots) and (may_have_data_file(victim.view.info) or not would_refuse)
+    return bool(victim.line.slots) and (may_have_data_file(info) or not would_refuse)
 
 
 _LOSS = "Writes that it acknowledged but had not sent to a replica are lost."
