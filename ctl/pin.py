@@ -5,7 +5,7 @@ Such an address may be a name, a Service or a tunnel, so any member may answer t
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -14,6 +14,14 @@ from ctl.errors import UnreachableError
 
 class OtherClusterError(UnreachableError):
     """An address no longer leads to the cluster or server that this run has looked at."""
+
+
+def server_ids(info: Mapping[str, str]) -> frozenset[str]:
+    """The run and replication IDs in a single server's INFO."""
+    if "proxy_missing_shards" in info:  # any node of its cluster may answer
+        return frozenset()
+    ids = (info.get(name, "") for name in ("run_id", "master_replid", "master_replid2"))
+    return frozenset(each for each in ids if each.strip("0"))
 
 
 def is_related(known: Collection[str], members: Iterable[str], owners: Collection[str]) -> bool:

@@ -18,6 +18,7 @@ from ctl.commands.passthrough import PassthroughVerb
 from ctl.commands.two_clusters import require_harmless, require_no_conflict
 from ctl.errors import EXIT_OK, CtlError, UsageError
 from ctl.execute.local.cluster import load
+from ctl.pin import Pin
 from ctl.sentinel.commands.common import (
     as_sentinel_options,
     own_options,
@@ -79,6 +80,8 @@ def command(ctx: click.Context, /, args: tuple[str, ...], **options: Any) -> Non
         interpreter = Interpreter(Router(topology, options["timeout"], notify), form)
         async with aclosing(interpreter.session) as session:
             await session.start(node=options["node"], db=db, resp3=options["resp3"])
+            if not (argv or topology.fails_over):
+                session.router.pool.pin = Pin()
             return await _run(interpreter, argv, yes=options["yes"])
 
     ctx.exit(run(work))

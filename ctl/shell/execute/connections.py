@@ -15,9 +15,10 @@ import trio
 
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Credentials, Fleet
 from ctl.execute.identity import Arguments, IdentityCheck, IdentityError
+from ctl.pin import Answer, Pin, server_ids
 from ctl.shell.plan.attributes import AttributeFilter
 from ctl.shell.plan.table import Argv
-from ctl.snapshot import Address
+from ctl.snapshot import Address, parse_info
 from node.resp.client import BufferedStream, ConnectionLost, ReplyError, TimedOut, encode_command
 
 Value: TypeAlias = Any
@@ -36,6 +37,10 @@ _DRAIN_S = 0.05
 
 class NoAnswerError(ReplyError):
     """Stands in for the reply of a node that could not be reached, or was lost."""
+
+
+class OtherServerError(NoAnswerError):
+    """A new connection has not reached the single server that the session began with."""
 
 
 def unconfirmed(reason: object) -> NoAnswerError:
@@ -63,6 +68,7 @@ class Connection:
         self._attributes = AttributeFilter()
         self._unanswered = 0
         self.is_closed = False
+        self.is_identified = False
         transport, _ = stream.detach()
         transport = transport.transport_stream if isinstance(transport, trio.SSLStream) else transport
         assert isinstance(transport, trio.SocketStream)
@@ -126,11 +132,15 @@ class Connection:
 
 
 class Pool:
-    """One connection to each node. `settings` holds the commands that each must have run before its use."""
+    """One connection to each node. `settings` holds the commands that each must have run before its use.
+
+    `pin` is set for a session with a single server.
+    """
 
     def __init__(self, credentials: Credentials, on_silence: SilenceHandler = time_out) -> None:
         self.settings: dict[str, Argv] = {}
         self.pushes: list[Value] = []
+        self.pin: Pin | None = None
         if credentials.password is not None:
             login = [credentials.user, credentials.password] if credentials.user else [credentials.password]
             self.settings["auth"] = [b"AUTH", *(each.encode(errors="surrogateescape") for each in login)]
@@ -170,6 +180,8 @@ class Pool:
         except IdentityError as error:
             if not error.permits(command):
                 raise
+        if self.pin and not connection.is_identified:
+            await _require_pinned(connection, self.pin)
         return connection
 
     async def connect(self, node: Address) -> Connection:
@@ -220,3 +232,12 @@ def settings_in(name: str, argv: Argv) -> dict[str, Argv]:
         else:
             settings["client|setname"], options = [b"CLIENT", *options[:2]], options[2:]
     return settings
+
+
+async def _require_pinned(connection: Connection, pin: Pin) -> None:
+    [info] = await connection.call(("INFO",))
+    if isinstance(info, bytes) and not pin.accepts(
+        [Answer(server_ids(parse_info(info.decode(errors="replace"))))]
+    ):
+        raise OtherServerError(not_run(f"{connection.node} has restarted, or is another server").text)
+    connection.is_identified = not (isinstance(info, ReplyError) and info.code == "NOAUTH")

@@ -14,7 +14,16 @@ import trio
 
 from ctl.execute.fleet import concurrently
 from ctl.execute.redirects import Redirect, RetryPolicy, parse_redirect, route, send
-from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, Value, not_run, unconfirmed
+from ctl.pin import Pin
+from ctl.shell.execute.connections import (
+    Connection,
+    NoAnswerError,
+    OtherServerError,
+    Pool,
+    Value,
+    not_run,
+    unconfirmed,
+)
 from ctl.shell.execute.topology import Topology
 from ctl.shell.plan.policies import BY_SLOT_NUMBER, DATABASE_WIDE, WRITING_SCRIPTS
 from ctl.shell.plan.table import Argv, Spec
@@ -141,7 +150,12 @@ class Router:
                 raise unconfirmed(error) from error
 
         policy = RetryPolicy(Retries(self).pause, self._transient(spec), self.redirect_in)
-        [reply] = await route(1, lambda _: self.node_for(self.slot_of(request)), exchange, policy)
+        try:
+            [reply] = await route(1, lambda _: self.node_for(self.slot_of(request)), exchange, policy)
+        except OtherServerError:
+            self.notify("further commands go to the server that answers now")
+            self.pool.pin = None if self.topology.fails_over else Pin()
+            raise
         self.note_write(spec, used[-1])
         return reply, used[-1]
 

@@ -3,7 +3,7 @@
 import pytest
 
 from node.base.quoting import quote
-from shoal.testing import Cluster
+from shoal.testing import Cluster, Node
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.extended
@@ -144,3 +144,17 @@ def test_sentinels_lead_to_the_new_primary(piped, shoal_sentinel):
     shoal_sentinel.primary.kill()
     shoal_sentinel.settle()
     assert session("INCR n") == [2]
+
+
+@pytest.mark.parametrize("line", ["FLUSHALL", "DEL k"])
+def test_a_session_sends_nothing_to_another_single_server(piped, line):
+    with Node() as node:
+        session = piped(node.url)
+        assert session("HELLO 3; SET k v")[1] == "OK"
+        node.call("CLIENT", "KILL", "TYPE", "normal")
+        assert session("GET k") == ["v"]
+        node.kill()
+        node.restart()
+        node.call("SET", "k", "other")
+        assert session(line) == ["-UNREACHABLE"]
+        assert node.call("GET", "k") == b"other"
