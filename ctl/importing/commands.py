@@ -183,6 +183,7 @@ def _order(options: dict[str, Any]) -> ImportOptions:
         pause_s=options["pause"],
         users=options["users"],
         leftovers=options["leftovers"],
+        local=cluster.local,
     )
 
 

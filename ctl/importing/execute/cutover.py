@@ -29,7 +29,7 @@ from ctl.execute.call import call_each
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.users import rewrite_config
-from ctl.pin import Answer, Pin
+from ctl.pin import Answer, Pin, server_ids
 from ctl.plan.loss_signs import calls_in
 from ctl.snapshot import Address, Expected, parse_info, pinned, server_name
 from ctl.sources.execute.hints import require_data_server
@@ -265,13 +265,6 @@ def _promoted(node: Address) -> CtlError:
         f"the source's replica {node} has become a primary, and its writes were not copied",
         "Import from the node that the clients use.",
     )
-
-
-def server_ids(info: Mapping[str, str]) -> frozenset[str]:
-    if "proxy_missing_shards" in info:  # any node of its cluster may answer
-        return frozenset()
-    ids = (info.get(name, "") for name in ("run_id", "master_replid", "master_replid2"))
-    return frozenset(each for each in ids if each.strip("0"))
 
 
 async def _nodes_of(fleet: Fleet, node: Address, pin: Pin) -> tuple[tuple[Address, ...], tuple[Address, ...]]:

@@ -123,7 +123,9 @@ class LiveImport:
         """Remembers those that are new to the cluster. Raises CtlError, LinkError, ReplyError."""
         order, outcome = self.order, self.outcome
         run_ids = await source.run_ids() if order.users else []
-        new = await copy_users(order.users, source.fleet, source.origin, routes, order.into.existing, outcome)
+        new = await copy_users(
+            order.users, source.fleet, source.origin, routes, order.into.existing, outcome, local=order.local
+        )
         self.created_users |= dict.fromkeys(new, run_ids)
 
     def record_users(self) -> None:
@@ -144,7 +146,7 @@ class LiveImport:
                         for name, copied_from in self.created_users.items()
                         if copied_from == run_ids or order.leftovers != "keep"
                     }
-                    await remove_deleted_users(fleet, self.origin, routes, created, outcome)
+                    await remove_deleted_users(fleet, self.origin, routes, created, outcome, self.order.local)
                     await self.copy_users(source, routes)
             self.record_users()
         except CtlError as error:

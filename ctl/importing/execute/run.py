@@ -33,6 +33,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.definitions import means_none
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
+from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.losses import PossibleLoss, noting_losses
 from ctl.execute.rdb import Cutter, Entry, Item, Library, kind_in
 from ctl.execute.redirects import REDIRECTS
@@ -40,12 +41,12 @@ from ctl.execute.replication_link import link_errors, open_link
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.slot_move import Command
-from ctl.importing.execute.cutover import refusing, replicas_of, server_ids
+from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
 from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import Leftovers, Mode
-from ctl.pin import Answer, Pin
+from ctl.pin import Answer, Pin, server_ids
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.loss_signs import is_stale
 from ctl.plan.steps import PlanError
@@ -79,6 +80,7 @@ class ImportOptions:
     pause_s: float = 30.0
     users: bool = False
     leftovers: Leftovers | None = None
+    local: LocalCluster | None = None
 
     @property
     def follows(self) -> bool:
@@ -211,7 +213,9 @@ async def run_import(
             ):
                 await read_servers(fleet, order, origin, loader, functions, databases, meter)
                 await unmoved(fleet, origin)
-                await copy_users(order.users, fleet, origin, routes, order.into.existing, outcome)
+                await copy_users(
+                    order.users, fleet, origin, routes, order.into.existing, outcome, local=order.local
+                )
                 await require_writes_kept(routes, target, outcome)
             await require_no_loss(
                 order,

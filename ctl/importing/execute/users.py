@@ -13,6 +13,8 @@ from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, some_are_silent
+from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.save_state import keeping_edits
 from ctl.execute.routes import SlotRouter
 from ctl.execute.users import give_users, save, users_of
 from ctl.inspection import user_digest
@@ -71,6 +73,8 @@ async def copy_users(
     existing: Existing,
     outcome: RestoreResult,
     dry_run: Callable[[str, str], Awaitable[str]] | None = None,
+    *,
+    local: LocalCluster | None = None,
 ) -> set[str]:
     """Copies the source's ACL users, and returns those that are new to the cluster.
 
@@ -113,12 +117,17 @@ async def copy_users(
         else:
             outcome.users.add(name)
     for view in snapshot.views if outcome.users else ():
-        await _save(fleet, view.address, outcome)
+        await _save(fleet, view.address, outcome, local)
     return outcome.users.difference(there)
 
 
 async def remove_deleted_users(
-    source: Fleet, origin: DataSource, routes: SlotRouter, created: Mapping[str, bool], outcome: RestoreResult
+    source: Fleet,
+    origin: DataSource,
+    routes: SlotRouter,
+    created: Mapping[str, bool],
+    outcome: RestoreResult,
+    local: LocalCluster | None,
 ) -> None:
     """Deletes the `created` users that the source no longer has. Those marked False are only reported, since
     it may have lost them. Raises CtlError, LinkError, ReplyError.
@@ -138,15 +147,16 @@ async def remove_deleted_users(
         raise some_are_silent(snapshot.unreachable)
     for view in snapshot.views if deleted else ():
         await routes.fleet.call(view.address, "ACL", "DELUSER", *deleted)
-        await _save(routes.fleet, view.address, outcome)
+        await _save(routes.fleet, view.address, outcome, local)
     outcome.users.difference_update(deleted)
     if kept := sorted(extra - leftovers):
         outcome.notes.append(f"The cluster keeps ACL users that the source does not have: {listed(kept)}.")
 
 
-async def _save(fleet: Fleet, node: Address, outcome: RestoreResult) -> None:
+async def _save(fleet: Fleet, node: Address, outcome: RestoreResult, local: LocalCluster | None) -> None:
     try:
-        await save(fleet, node)
+        async with keeping_edits(local, node, fleet, outcome.notes.append):
+            await save(fleet, node)
     except CtlError as error:
         outcome.notes.append(f"The ACL users last only until a restart: {error.text}.")
 
