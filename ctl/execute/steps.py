@@ -111,7 +111,9 @@ async def do(context: ChangeContext, step: Step) -> None:
 
 async def undo(context: ChangeContext, step: Step, undone: Step) -> None:
     """Runs `undone`, the inverse of `step` from `ctl.plan.change.undo_of`. Raises CtlError."""
-    if isinstance(step, Configure):
+    if isinstance(step, CopyUsers | Join) and await _is_in_use_elsewhere(context, step.address):
+        context.note_once(f"{step.address} is left as it is, because it is in use outside this cluster.")
+    elif isinstance(step, Configure):
         await _configure(context, step, backward=True)
     elif isinstance(step, AddPassword):
         await PasswordRotator(context, step).take_back_add()
@@ -129,6 +131,21 @@ async def undo(context: ChangeContext, step: Step, undone: Step) -> None:
         if isinstance(undone, Attach):
             await restore_roles(context, [undone.primary])
         await do(context, undone)
+
+
+def _is_outside(node: NodeView, snapshot: ClusterSnapshot) -> bool:
+    """Whether it has met none of the members."""
+    return snapshot.identities.isdisjoint(line.node_id for line in node.others)
+
+
+async def _is_in_use_elsewhere(context: ChangeContext, address: Address) -> bool:
+    """A handshake is no use: it may be ours, and has no true ID yet."""
+    snapshot = await context.look()
+    return any(
+        snapshot.identities.isdisjoint(view.by_id)
+        and (view.myself.slots or view.key_count or not all(line.in_handshake for line in view.others))
+        for view in (await gather_only(context.fleet, [address])).views
+    )
 
 
 def _local(context: ChangeContext) -> LocalCluster:
@@ -161,7 +178,10 @@ async def _copy_users(context: ChangeContext, step: CopyUsers) -> None:
     snapshot = await context.look()
     members = [view.address for view in snapshot.views if view.address != step.address]
     same = await shared_users(context.fleet, members)
-    server = server_name((await view_of(context.fleet, step.address)).info)
+    newcomer = await view_of(context.fleet, step.address)
+    if _is_outside(newcomer, snapshot):
+        require_empty([newcomer])
+    server = server_name(newcomer.info)
     wanted = {name: rules for name, rules in same.items() if name in step.users}
     if await give_users(context.fleet, step.address, server, wanted):
         try:
@@ -186,8 +206,7 @@ async def _join(context: ChangeContext, step: Join) -> None:
     members = [view for view in snapshot.views if view.myself.node_id != newcomer.myself.node_id]
     if newcomer.voter_set is None and snapshot.named_voters:
         raise CtlError(f"{step.address} does not support named voters", SWITCH_BACK)
-    ids = {view.myself.node_id for view in members}
-    if not {line.node_id for line in newcomer.others} & ids:
+    if _is_outside(newcomer, snapshot):
         require_empty([newcomer])
         if step.node and server_name(newcomer.info).startswith("shoal"):
             await _drop_definitions(context, newcomer.address)

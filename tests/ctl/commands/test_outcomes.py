@@ -25,7 +25,7 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.journal import Journal, journals_of
 from ctl.execute.local import cluster as local
 from programs import program
-from shoal.testing import Cluster
+from shoal.testing import Cluster, Node
 from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
 from waiting import wait_until
@@ -515,3 +515,32 @@ def test_a_primary_that_an_outdated_replica_has_replaced_keeps_a_copy(
     [kept] = (ctl.directory / str(port)).glob("kept-*")
     ctl("import", str(kept), "--skip-existing", "--yes")
     assert send(port + 1, "GET later") == "kept"
+
+
+@pytest.mark.parametrize("has_user", [False, True])
+def test_a_spare_that_another_cluster_has_taken_is_left_alone(
+    ctl: Any, create: Create, tmp_path: Path, has_user: bool
+) -> None:
+    port, plan = create(1, 0), str(tmp_path / "plan")
+    if has_user:
+        send(port, "ACL SETUSER app on >ours")
+    with Cluster(shards=1, replicas=1) as other:
+        primary, [spare] = other.primary_of("a"), other.replicas_of("a")
+        ctl("remove-node", spare.address, "--addr", primary.address, "--yes")
+        ctl("add-node", spare.address, "--replica", "--out", plan)
+        primary.call("ACL", "SETUSER", "app", "on", ">theirs")
+        ctl("add-node", spare.address, "--replica", "--addr", primary.address, "--yes")
+        ctl("apply", plan, "--yes", status=1)
+        ctl("rollback", "--yes")
+        assert spare.call("ROLE")[0] == b"slave"
+        assert spare.call("ACL", "LIST") == primary.call("ACL", "LIST")
+
+
+def test_imported_users_undo_no_edit(ctl: Any, create: Create) -> None:
+    conf = ctl.directory / str(create(1, 0)) / "node.conf"
+    conf.write_text(f"{conf.read_text()}timeout 77\n")
+    with Node() as source:
+        source.call("ACL", "SETUSER", "app", "on")
+        ctl("import", source.address, "--scan", "--users", "--yes")
+    assert "user app" in conf.read_text()
+    assert "timeout 77" in conf.read_text()
