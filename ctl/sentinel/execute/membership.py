@@ -25,6 +25,7 @@ from ctl.plan.users import shared
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.deployment import save_sentinel
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
+from ctl.sentinel.execute.strangers import require_no_strangers
 from ctl.sentinel.plan.membership import AlreadyMemberError, Removal, require_unused
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info, server_name
@@ -100,11 +101,14 @@ async def take_in(
 ) -> None:
     """Adds a replica or sentinel that is already running. Raises CtlError if it refuses or has data."""
     watching = watching_of(snapshot)
-    if is_sentinel:
-        fleet, commands = party.sentinels, _watch_commands(watching, party.watch.server_credentials)
-    else:
-        fleet = party.servers
+    fleet = party.sentinels if is_sentinel else party.servers
+    if not is_sentinel:
         require_unused(snapshot, address, await _info(fleet, address))
+    for doubt in await require_no_strangers(fleet, snapshot, address):
+        on_event(Note(doubt))
+    if is_sentinel:
+        commands = _watch_commands(watching, party.watch.server_credentials)
+    else:
         await _require_no_own_library(fleet, address, watching.primary)
         await _share_users(fleet, snapshot, address)  # first: a retry leaves a replica alone
         primary = watching.primary

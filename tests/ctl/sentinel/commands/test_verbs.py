@@ -288,3 +288,18 @@ def test_a_removal_needs_every_sentinel(watched: Any, free_run: Callable[[int], 
     assert f"{stopped} does not answer" in watched("remove", replica, "--yes", status=3)
     watched("remove", stopped, "--yes")
     assert len(watched.json("remove", replica, "--yes")["servers"]) == 1
+
+
+def test_no_node_joins_that_other_sentinels_know(watched: Any, free_run: Callable[[int], int]) -> None:
+    other = type(watched)(watched.directory.with_name("other"), "sentinel")
+    shape = ("--replicas=0", "--quorum=1", "--down-after=120000")
+    watched("create", *ports_of(free_run), *shape, "--sentinels=1")
+    theirs = other.json("create", *ports_of(free_run), *shape, "--sentinels=2")
+    try:
+        server, sentinel = (theirs[kind][0]["address"] for kind in ("servers", "sentinels"))
+        assert "another deployment" in watched("add", server, "--yes", status=1)
+        with Redis(*addresses(theirs, "sentinels")[0]) as client:
+            client.sentinel_remove(NAME)
+        assert "another deployment" in watched("add", sentinel, "--sentinel", "--yes", status=1)
+    finally:
+        other("destroy", "--yes")
