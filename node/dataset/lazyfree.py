@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterable, Sized
 
 from node.engine.core import lazyfree as engine
+from node.engine.core.memory import counted_bytes
 
 
 class LazyFree:
@@ -22,6 +23,7 @@ class LazyFree:
         self._keys = 0  # in those partitions
         self._keys_going = 0  # in the partition that is being freed
         self._keys_freed = 0
+        self._ceiling_bytes = 0
 
     @property
     def pending(self) -> int:
@@ -44,7 +46,14 @@ class LazyFree:
         engine.reset_freed()
 
     def take(self, partitions: Iterable[Sized | None]) -> None:
-        """Takes over partitions that their database has already dropped."""
+        """Takes over partitions that their database has already dropped.
+
+        As in the engine's queue, memory has a ceiling while earlier ones wait.
+        """
+        while self._keys and counted_bytes() > self._ceiling_bytes:
+            self.work(0)
+        if not self._keys:
+            self._ceiling_bytes = counted_bytes() + engine.GROWTH_BYTES
         for partition in filter(None, partitions):
             self._partitions.append(partition)
             self._keys += len(partition)

@@ -77,3 +77,24 @@ def test_used_memory_does_not_drift(ready_node: Any) -> None:
     empty = re.findall(rb" \d+ in records of keys", statistics())[0]
     before = heap_bytes_after(5)
     assert abs(heap_bytes_after(40) - before) < 100_000  # a round allocates and frees 2 MB
+
+
+FILL_HASH = "for i = 1, 50000 do redis.call('HSET', 'h', i, string.rep('x', 40)) end"
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ["COPY h copy REPLACE"],
+        ["COPY h copy", "UNLINK copy"],
+        ["COPY h h DB 1", "SELECT 1", "FLUSHDB ASYNC", "SELECT 0"],
+    ],
+)
+def test_dropped_values_do_not_pile_up(ready_node: Any, commands: list[str]) -> None:
+    """No timer runs during a transaction, and few do on a busy replica or while an AOF is replayed."""
+    with redis.Redis(port=ready_node().port, socket_timeout=60) as client, client.pipeline() as transaction:
+        client.eval(FILL_HASH, 0)
+        before_bytes = client.info()["used_memory"]
+        for command in 20 * commands:
+            transaction.execute_command(*command.split())
+        assert transaction.info().execute()[-1]["used_memory"] < 4 * before_bytes + 4 * MB

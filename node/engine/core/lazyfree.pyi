@@ -3,6 +3,7 @@ from typing import Any
 DELETED: int
 EXPIRED: int
 EVICTED: int
+GROWTH_BYTES: int
 REPLACED: int
 UNLINKED: int
 

@@ -4,17 +4,21 @@
 The caller frees the first thousand elements, which for most objects is all of them. The rest is queued for
 the timer (`free_for`), or freed at once if the directive for that reason says so (lazyfree-lazy-…). A command
 that removes many keys frees at most `PIECES` of them itself.
+
+Commands can drop objects faster than the timer frees them. So memory has a *ceiling* while the queue is not
+empty: what was in use when it began, plus `GROWTH_BYTES`. Above it, callers go on freeing their own objects.
 """
 
 from libc.stdint cimport int64_t
 
 from node.base.clock cimport now_ns
 from node.base.parallel cimport CACHE_LINE_BYTES, THREADS_MAX, Mutex, lock, pthread_mutex_init, thread_number, unlock
-from node.engine.core.memory cimport resized
+from node.engine.core.memory cimport counted_bytes, resized
 
 
 cdef enum:
     PIECES = 16  # about a millisecond
+    GROWTH_BYTES = 4 << 20
 
 
 cdef struct Pending:
@@ -37,6 +41,7 @@ pthread_mutex_init(&_mutex, NULL)
 cdef Pending* _queue = NULL
 cdef size_t _size = 0, _capacity = 0
 cdef size_t _pending = 0, _freed = 0  # whole objects only: parts of other objects do not count
+cdef Py_ssize_t _ceiling_bytes = 0
 cdef bint[REASONS] _later
 
 _later[REPLACED] = _later[DELETED] = _later[UNLINKED] = _later[EXPIRED] = _later[EVICTED] = _later[IN_SLICES] = True
@@ -55,9 +60,16 @@ cdef bint may_wait(int reason) noexcept nogil:
     return _later[reason]
 
 
+cdef bint _is_above_ceiling() noexcept nogil:
+    lock(&_mutex)
+    cdef bint is_above = _size and counted_bytes() > _ceiling_bytes
+    unlock(&_mutex)
+    return is_above
+
+
 cdef void let_go(void* thing, Free free) noexcept nogil:
     """Frees an object that has no owner left, either completely or by queueing the rest for later."""
-    global _queue, _size, _capacity, _pending
+    global _queue, _size, _capacity, _pending, _ceiling_bytes
     cdef Occasion* occasion = &_occasions[thread_number()]
     cdef size_t at = 0
     if not _later[occasion.reason]:
@@ -68,7 +80,12 @@ cdef void let_go(void* thing, Free free) noexcept nogil:
         occasion.pieces += 1
         if not free(thing, &at):
             return
+    while occasion.reason != IN_SLICES and _is_above_ceiling():
+        if not free(thing, &at):
+            return
     lock(&_mutex)
+    if not _size:
+        _ceiling_bytes = counted_bytes() + GROWTH_BYTES
     if _size == _capacity:
         _capacity = 2 * _capacity or 64
         _queue = <Pending*> resized(_queue, _capacity * sizeof(Pending))
@@ -146,4 +163,4 @@ def reset_freed():
     _freed = 0
 
 
-globals().update(REPLACED=REPLACED, UNLINKED=UNLINKED, DELETED=DELETED, EXPIRED=EXPIRED, EVICTED=EVICTED)
+globals().update(REPLACED=REPLACED, UNLINKED=UNLINKED, DELETED=DELETED, EXPIRED=EXPIRED, EVICTED=EVICTED, GROWTH_BYTES=GROWTH_BYTES)
