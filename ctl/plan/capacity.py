@@ -27,7 +27,7 @@ from node.base.size_limits import EXEMPT_BACKLOG_BYTES
 
 EXEMPTS_BACKLOG = ("shoal", (0, 11))
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
-NEARLY_FULL = 0.9  # of the limit
+NEARLY_FULL, FULL = 0.9, 0.98  # of the limit
 COPY_GROWTH, COPY_EXTRA_BYTES = 1.25, 2 << 20  # what a replica with its primary's encodings may use
 REMEDY = (
     "Raise maxmemory there, or give that node less data. For a cache, --ignore-maxmemory goes on anyway, "
@@ -122,7 +122,7 @@ def eviction_risk(replica: Member, primary: Member) -> str:
         return exposed
     if _evicts_more(own, primary.view):
         room_bytes = NEARLY_FULL * own.limit_bytes
-    elif theirs.limit_bytes <= own.limit_bytes:  # a full cache hovers around its limit
+    elif theirs.limit_bytes <= own.limit_bytes and _is_full_cache(primary.view):
         room_bytes = max(own.limit_bytes, COPY_GROWTH * theirs.used_bytes + COPY_EXTRA_BYTES)
     else:
         room_bytes = own.limit_bytes
@@ -132,6 +132,12 @@ def eviction_risk(replica: Member, primary: Member) -> str:
         f"{replica.name} would evict keys that its primary keeps, now or after a few writes: "
         f"they need {size(own.used_bytes)}, and its maxmemory is {size(own.limit_bytes)} ({own.policy})"
     )
+
+
+def _is_full_cache(view: NodeView) -> bool:
+    """Whether the node hovers around its limit, so that its writes evict anyway."""
+    capacity, has_evicted = Capacity.of(view.address, view.info), view.info.get("evicted_keys", "0") != "0"
+    return capacity.used_bytes >= (NEARLY_FULL if has_evicted else FULL) * capacity.limit_bytes
 
 
 def _evicts_more(target: Capacity, source: NodeView) -> bool:

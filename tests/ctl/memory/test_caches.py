@@ -80,6 +80,9 @@ def test_no_node_gets_keys_that_only_it_would_evict(ctl: Any, free_run) -> None:
     for _ in range(20):
         primary.rpush("list", *[bytes(1000)] * 1000)
     assert "would evict keys" in refusal()
+    primary.ltrim("list", 0, 3000)
+    primary.set("filler", bytes(9_500_000))  # the replica is now less than a quarter larger, plus 2 MB
+    assert "would evict keys" in refusal()
     primary.flushall()
 
     primary.config_set("maxmemory-policy", "volatile-lru")
