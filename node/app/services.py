@@ -78,6 +78,7 @@ from node.observe.log import open_log
 from node.observe.memory import MemoryWatch
 from node.observe.memory_report import MemoryReport
 from node.observe.monitor import Monitors
+from node.observe.python_heap import exempted
 from node.observe.slot_counters import SlotCounters
 from node.persistence.aof.service import Aof
 from node.persistence.aof.writer import AofWriter
@@ -258,7 +259,7 @@ class Services:
             notifications=Notifications(config, self.changes, self.pubsub),
             guard=self.clients.guard,
         )
-        self.long_replies = LongReplies(self.clock, self.clients, self.timers)
+        self.long_replies = LongReplies(self.clock, self.clients, self.timers, exempted)
         self.key_sizes = KeySizes(self.context)
         self.search = Search(
             self.context,
@@ -530,7 +531,7 @@ class Services:
         )
         client_eviction = ClientEviction(self.context)
         self.cron.every_round += [self.eviction.relieve, client_eviction.tick]
-        self.clients.on_pause.append(self.eviction.start_afresh)
+        self.clients.on_pause.append(self.eviction.check_again)
 
     def _make_moving(self) -> KeyMigrator:
         flight = self.cron.in_flight = KeysInFlight(self.context, watchers=self.effects.slot_watchers)

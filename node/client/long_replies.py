@@ -31,22 +31,25 @@ class _Building:
         self._chunks: list[bytes] = []
         self.waiting: dict[Client, None] = {}
 
-    def run_slice(self) -> list[bytes] | None:
+    def run_slice(self, exempted: Callable[[bytes], bytes]) -> list[bytes] | None:
         """Returns the reply's chunks when it is complete."""
         end_s = time.monotonic() + SLICE_S
-        built = []
+        built = [b""]  # so that joining makes a new object
         for piece in self._pieces:
             built.append(piece)
             if time.monotonic() > end_s:
-                self._chunks.append(b"".join(built))
+                self._chunks.append(exempted(b"".join(built)))
                 return None
-        return self._finish([*self._chunks, b"".join(built)])
+        return self._finish([*self._chunks, exempted(b"".join(built))])
 
 
 class LongReplies:
-    """One per node. Its methods return what the handler returns."""
+    """One per node. Its methods return what the handler returns. `exempted` leaves bytes out of maxmemory."""
 
-    def __init__(self, clock: Clock, clients: Clients, timers: Timers) -> None:
+    def __init__(
+        self, clock: Clock, clients: Clients, timers: Timers, exempted: Callable[[bytes], bytes]
+    ) -> None:
+        self._exempted = exempted
         self._clock = clock
         self._clients = clients
         self._timers = timers
@@ -86,7 +89,7 @@ class LongReplies:
     def _work(self, name: Hashable) -> None:
         building = self._in_progress.pop(name)
         with self._clients.working_for(building.waiting):
-            chunks = building.run_slice() if building.waiting else []
+            chunks = building.run_slice(self._exempted) if building.waiting else []
             if chunks is None:
                 self._in_progress[name] = building
                 self._later(name)

@@ -90,7 +90,8 @@ class Compression:
         self._mode = Mode.OFF
         self._is_forced = self._is_pressed = self._has_loaded = False
         self._is_near_limit = self._is_tight = False
-        self._is_hinted = self._is_borrowed = self._has_been_on = False
+        self._is_hinted = self._is_borrowed = False
+        self._has_been_on = False  # here, or where the data came from
         self.is_repacking = False  # eviction is compressing the edited strings of a copy
         self._rescue_bytes: float | None = None  # during a rescue, the excess that is tolerated
         self._rescued_until = loaded_bytes()  # only strings that are loaded beyond this earn another rescue
@@ -155,10 +156,12 @@ class Compression:
         self._is_hinted |= self._has_been_on
 
     def _may_hold_strings(self) -> bool:
-        return bool(self._mode or dictionaries.totals()[0])
+        """Whether this node or its primary may hold compressed strings."""
+        is_copy = self._has_been_on and StateFlag.REPLICA in self._server_state
+        return bool(self._mode or dictionaries.totals()[0] or is_copy)
 
     def _take_hint(self, hint: bytes) -> None:
-        self._is_hinted = self._has_loaded = True
+        self._is_hinted = self._has_loaded = self._has_been_on = True
         self._borrow_for(parse_integer(hint) or 0)
 
     def _borrow_for(self, size_bytes: int) -> None:
@@ -206,7 +209,7 @@ class Compression:
         if self._is_hinted and over_bytes > 0 and not self._mode:
             self._borrow_for(self._config[directives.MAXMEMORY])
             has_loaded = True
-        self._is_hinted &= over_bytes <= 0 and not may_evict
+        self._is_hinted &= over_bytes <= 0 and (not may_evict or self._is_indexing())
         if not self._is_tight and (self._rescue_bytes is not None or not self._is_near_limit):
             self._rescued_until = min(self._rescued_until, loaded_bytes())
         if has_loaded or not self._is_near_limit or -over_bytes > self._growth_bytes():

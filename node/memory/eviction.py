@@ -196,12 +196,16 @@ class Eviction:
         self.start_afresh()
 
     def start_afresh(self) -> None:
+        """Like `check_again`, and an excess evicts without waiting for a write."""
+        self._server_state.is_eviction_due = True
+        self.check_again()
+
+    def check_again(self) -> None:
         """Checks memory again, after `is_allowed` may have changed."""
         self._server_state.set(StateFlag.OUT_OF_MEMORY, False)
         self._snapshot_waits.hold_writes("maxmemory", False)
         self._is_purging = False
         self._server_state.memory_alarm_bytes = -_LIMIT_BYTES_MAX  # so the next command calls `relieve`
-        self._server_state.is_eviction_due = True
         if self._limit_bytes:
             self._go_on_soon()  # there may be none for a long time
         else:
@@ -345,8 +349,10 @@ class Eviction:
         self._uses.count_some()
         if self._is_new_copy and self.is_allowed():
             self._settle_copy()
+        deferred_bytes = 0  # compression may yet make room for them
         if self._entries.is_growing:
             self._defer_entries()
+            deferred_bytes = self._entries.size_bytes
         elif self._entries.size_bytes and self._has_room_for_entries():
             self._entries.count_all()
         elif self._entries.size_bytes:
@@ -360,7 +366,10 @@ class Eviction:
                 self._compaction = None
         not_counted_bytes = self.not_counted_bytes() - incoming_bytes
         over_bytes, is_full, self._is_purging = self._over_bytes(not_counted_bytes), False, False
-        self._compression.follow_memory(over_bytes + self._reserved_bytes(), may_evict=self._is_own_data())
+        wanted_bytes = over_bytes + deferred_bytes + self._reserved_bytes()
+        self._compression.follow_memory(wanted_bytes, may_evict=self._is_own_data())
+        if deferred_bytes and not self._compression.is_repacking and self.is_allowed():
+            self._repack_some()
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
             is_full = not self._free(not_counted_bytes)
@@ -534,12 +543,16 @@ class Eviction:
 
         It gives up if memory grows meanwhile.
         """
-        until_bytes = self._watch.limited_bytes() + max(self._limit_bytes // 50, _REPACK_GROWTH_BYTES_MIN)
+        until_bytes = max(self._over_bytes(self.not_counted_bytes()), 0)
+        until_bytes += max(self._limit_bytes // 50, _REPACK_GROWTH_BYTES_MIN)
         compresses = self._compression.is_on or self._config[directives.LIST_COMPRESS_DEPTH] > 0
         passes = 2 if templates.usage()[0] else int(compresses)
-        for walk in map(RepackWalk, passes * [each for each in self._databases if each.count]):
-            while self._watch.limited_bytes() < until_bytes and walk.run():
-                yield True
+        walked: list[int] = []
+        while walked != (contents := [id(each.slots) for each in self._databases]):  # SWAPDB changes them
+            walked = contents
+            for walk in map(RepackWalk, passes * [each for each in self._databases if each.count]):
+                while self._over_bytes(self.not_counted_bytes()) < until_bytes and walk.run():
+                    yield True
 
     def _compact(self) -> Iterator[bool]:
         """Frees the remains of old keys. Yields True after each step but the last."""

@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint64_t
 
 from node.engine.keyspace.slots cimport SLOTS, Slots, table_at
 from node.engine.core.buffer cimport Buffer, append, close, reserve
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport allocate_exempt, free_exempt
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport big_value, is_big, record_bytes
 from node.engine.core.table cimport Table, following, table_bytes
@@ -92,10 +92,10 @@ cdef class SlotStatsReport:
         assert all([numbers.itemsize == sizeof(uint64_t) and len(numbers) == SLOTS for numbers in self._counts])
         self._heads = [b"$%d\r\n%b\r\n:" % (len(name), name.encode()) for name in self._names]
         self._heads[0] = (b"%%%d\r\n" % len(self._names) if has_maps else b"*%d\r\n" % (2 * len(self._names))) + self._heads[0]
-        self._heap = <Rank*> allocate(sizeof(Rank) * (slots + 1))
+        self._heap = <Rank*> allocate_exempt(sizeof(Rank) * (slots + 1))
 
     def __dealloc__(self):
-        free(self._heap)
+        free_exempt(self._heap)
 
     def add(self, list databases not None, bytes bitmap not None, int first, int stop):
         """Adds the slots from `first` up to `stop` that are set in `bitmap` (see `SlotSet.bitmap`)."""

@@ -15,6 +15,7 @@ from redis.crc import key_slot
 
 from json_documents import document
 from node.formats.rdb.value import dump_payload
+from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Error, Node
 from waiting import wait_until
 
@@ -470,7 +471,8 @@ def test_a_promoted_replica_compresses_what_a_load_would(write: tuple) -> None:
         assert_promotion_evicts_nothing(replica, primary)
 
 
-def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must() -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must(restarts) -> None:
     config = ON | {"maxmemory": "12mb", "maxmemory-policy": "allkeys-random", "repl-diskless-sync-delay": 0}
     with Node(config=config) as first, Node(config=config | {"string-compression": "no"}) as second:
         primary, replica = connect(first), connect(second)
@@ -479,11 +481,18 @@ def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must() 
         primary.config_set("string-compression", "no")
         follow(replica, first)
         assert "compressed_strings" not in replica.info()
+        if restarts:
+            primary.set(key(0), document(0))
+            assert primary.wait(1, 60_000) == 1
+            replica.config_rewrite()
+            replica.save()
+            second.restart()
+            wait_until(lambda: replica.info()["master_link_status"] == "up")
         fill(primary, range(7000, 13_000))
         assert_promotion_evicts_nothing(replica, primary)
 
 
-@pytest.mark.parametrize("event", ["turned off", "written by workers"])
+@pytest.mark.parametrize("event", ["turned off", "swapped", "written by workers"])
 def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> None:
     config = ON | {"worker-threads": 2, "repl-diskless-sync-delay": 0}
     with Node(config=config) as first, Node(config=config) as second:
@@ -495,6 +504,15 @@ def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> N
         if event == "turned off":
             replica.config_set("string-compression", "no", "maxmemory", limit_bytes // 2)
             assert_promotion_evicts_nothing(replica, primary)
+        elif event == "swapped":
+            replica.config_set("maxmemory", limit_bytes // 2)
+            with replica.pipeline(transaction=False) as pipeline:
+                pipeline.replicaof("NO", "ONE")
+                for number in range(5):  # these begin the walk
+                    pipeline.set(key(number), random.randbytes(100_000))
+                pipeline.swapdb(0, 1).execute()
+            wait_until(lambda: counted_bytes(replica.info()) <= limit_bytes // 2)
+            assert_fits(connect(second, 1), 1005)
         else:
             replica.replicaof("NO", "ONE")
             with replica.pipeline(transaction=False) as pipeline:
@@ -502,3 +520,22 @@ def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> N
                     pipeline.set(key(number), random.randbytes(4000))
                 pipeline.execute()
             assert_fits(replica, 2000)
+
+
+def test_a_restart_compresses_strings_that_fit_plain_only_until_the_index_is_built() -> None:
+    with Node(config=ON | {"appendonly": "yes"}) as node:
+        client = connect(node)
+        fill(client, range(4000))
+        client.execute_command("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        client.eval(FILL_WITH_RARE_WORDS, 1, "{b}", 8000)
+        limit_bytes = counted_bytes(at_rest(client)) + (2 << 20)
+        client.config_set(
+            "string-compression", "no", "maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random"
+        )
+        client.config_rewrite()
+        node.restart()
+        assert node.call("FT.SEARCH", "i", "*", "LIMIT", 0, 0, "TIMEOUT", 0) == [8000]
+        wait_until(lambda: "compressed_strings" in client.info())
+        at_rest(client)
+        client.set("new", random.randbytes(600_000))
+        assert_fits(client, 12_001)
