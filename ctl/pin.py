@@ -59,7 +59,8 @@ class Pin:
     def require(self, address: str, answers: Iterable[Answer], kind: str = "cluster") -> None:
         """Raises OtherClusterError unless it `accepts` them."""
         if not self.accepts(answers):
+            event = "restarted" if kind == "server" else "rebuilt"
             raise OtherClusterError(
-                f"{address} now leads to another {kind}, or to one that was rebuilt",
+                f"{address} now leads to another {kind}, or to one that was {event}",
                 "Check the address. If it is right, run the command again.",
             )

@@ -30,7 +30,7 @@ from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, rewrite_config, save, shared_users, take_users
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
-from ctl.plan.add_remove import is_needed_there
+from ctl.plan.add_remove import is_needed_there, needs_new_id
 from ctl.plan.certificates import AUTHORITY, has_separate_client, is_for_servers_only, verifies_peers
 from ctl.plan.change import (
     Attach,
@@ -210,6 +210,14 @@ async def _join(context: ChangeContext, step: Join) -> None:
         require_empty([newcomer])
         if step.node and server_name(newcomer.info).startswith("shoal"):
             await _drop_definitions(context, newcomer.address)
+        if needs_new_id(newcomer) and not step.node:
+            await context.fleet.pipeline(newcomer.address, [("CLUSTER", "RESET", "HARD")])
+            newcomer = await view_of(context.fleet, step.address.expecting(None))
+        if needs_new_id(newcomer) and newcomer.myself.node_id not in snapshot.identities:
+            context.note(
+                f"{step.address} keeps its ID from an earlier cluster. All nodes of that one must forget it, "
+                "or they may lose their keys."
+            )
     await _make_durable(context, newcomer, members)
     await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
     await _copy_functions(context, [view for view in members if view.myself.slots], newcomer)
@@ -370,14 +378,16 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
 async def _save_receivers(context: ChangeContext, snapshot: ClusterSnapshot, leaver: Member) -> None:
     """The leaver's file may be the only one with the keys that it has given away. Raises CtlError.
 
-    If an earlier change has moved them, any primary may have them.
+    If an earlier change has moved them, any primary may have them. A replica may be an emptied primary,
+    so it counts for those that will have no replica.
     """
     seat = context.roster.seat(leaver.node_id)
-    if not (seat and seat.primary is None and leaver.view and may_have_data_file(leaver.view.info)):
+    if not (seat and leaver.view and may_have_data_file(leaver.view.info)):
         return
-    for view in (
-        m.view for m in snapshot.slot_owners if m.view and (not seat.slots or m.line.slots & seat.slots)
-    ):
+    receivers = [m for m in snapshot.slot_owners if not seat.slots or m.line.slots & seat.slots]
+    if seat.primary is not None:
+        receivers = [m for m in receivers if {*snapshot.replicas_of(m.node_id)} <= {leaver}]
+    for view in (member.view for member in receivers if member.view):
         settings = await readable_settings(context.fleet, view.address, "save")
         if view.info.get("aof_enabled") == "1" or not settings.get("save"):
             continue

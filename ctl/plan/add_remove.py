@@ -16,7 +16,7 @@ from ctl.plan.moves import moves_of, owners_of, require_stable_slots
 from ctl.plan.placement import Location, best_replica, cost
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.voters import VOTERS_MIN, before_joining, before_leaving
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 
 
 def zones_of(snapshot: ClusterSnapshot) -> list[str]:
@@ -82,6 +82,13 @@ def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None
         )
 
 
+def needs_new_id(newcomer: NodeView) -> bool:
+    """A soft reset keeps the ID and the epoch. A former cluster of Redis or Valkey that still knows that ID
+    would believe the node's new slots, and delete its own keys in them.
+    """
+    return bool(newcomer.current_epoch) and server_name(newcomer.info).startswith(("redis ", "valkey "))
+
+
 def plan_add(
     snapshot: ClusterSnapshot,
     address: Address,
@@ -101,6 +108,8 @@ def plan_add(
     if view and equipment.users:
         steps.append(CopyUsers(address.of_node(node), equipment.users, equipment.added))
     steps += before_joining(snapshot, view)
+    if view and needs_new_id(view):
+        node = ""
     steps.append(Join(node, address))
     if primary is not None:
         steps.append(Attach(node, address, primary.node_id, None))

@@ -75,7 +75,7 @@ class CopyUsers:
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """The node at `address` becomes a member. `node` is its id; empty if it is not running yet."""
+    """The node at `address` becomes a member. `node` is its id; empty if it is yet to get one."""
 
     kind: ClassVar[str] = "join"
     node: str

@@ -332,6 +332,10 @@ def _replacement(snapshot: ClusterSnapshot, named: list[Member]) -> Drill:
     risks = ["The nodes are killed and their files are deleted. This cannot be undone: take a backup first."]
     if not is_durable(snapshot):
         risks.append("The cluster is not durable: each primary may lose the last writes of any client.")
+    if any(each.server.startswith("redis") for each in victims):
+        risks.append(
+            "If a Redis primary returns empty before its failover, its replicas lose their data too."
+        )
     if 1 in Shape.of(snapshot).replicas:
         risks.append("During its repair, a shard with one replica has only one copy of its data.")
     title = f"destroy {count(len(victims), 'node')} one by one, and let the autopilot replace each"

@@ -106,6 +106,8 @@ def _files_in(folder: Path) -> list[Path]:
         raise UsageError(f"{folder} has {len(found)} manifests", f"Name one of them, such as {found[0]}.")
     if (folder / MANIFEST).is_file():
         raise UsageError(f"{folder} is a ctl backup", f"`ctl cluster restore {folder}` imports it.")
+    if backups := [each.parent for each in folder.glob(f"*/{MANIFEST}")]:
+        raise UsageError(f"{folder} is a folder of backups", f"Name one of them, such as {max(backups)}.")
     inside = [*folder.glob(f"*/*{SUFFIX}"), *folder.glob("*.rdb"), *folder.glob("*.aof")]
     hint = f"Name a file or folder in it, such as {min(inside)}." if inside else "Check the path."
     raise UsageError(f"{folder} has no AOF manifest", hint)

@@ -544,3 +544,24 @@ def test_imported_users_undo_no_edit(ctl: Any, create: Create) -> None:
         ctl("import", source.address, "--scan", "--users", "--yes")
     assert "user app" in conf.read_text()
     assert "timeout 77" in conf.read_text()
+
+
+def test_a_softly_reset_redis_node_joins_under_a_new_id(ctl: Any, create: Create) -> None:
+    create(1, 0, "--server", server := program("redis-server"))
+    with Cluster(shards=1, replicas=0, server=server) as other:
+        former_id = (new := other.nodes[0]).call("CLUSTER", "MYID")
+        new.call("CLUSTER", "RESET", "SOFT")
+        ctl("add-node", new.address, "--replica", "--yes")
+        assert new.call("CLUSTER", "MYID") != former_id
+        assert new.call("ROLE")[0] == b"slave"
+
+
+def test_keys_stay_on_disk_when_the_autopilot_removes_a_shard(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    send(create(2, 0), "SET b also")
+    ctl("call", "SAVE")
+    (shape := tmp_path / "shape.toml").write_text("shards = 1\nreplicas = 0")
+    ctl("autopilot", str(shape), "--once", "--yes")
+    [dump] = ctl.directory.glob("*/dump.rdb")
+    assert all(value in dump.read_bytes() for value in (b"kept", b"also"))
