@@ -30,6 +30,9 @@ cdef uint64_t UNKNOWN_COUNT
 
 cdef bint open_elements(Elements* elements, Input* data, int form, int width, Buffer* capacity) noexcept nogil
 cdef void rewind(Elements* elements) noexcept nogil
+ctypedef bint (*AreComplete)(Input* data, int code, uint64_t count) noexcept nogil
+
+cdef uint64_t step_length(Input* data, int code, uint64_t most, AreComplete has_all) noexcept nogil
 cdef bint are_complete(Input* data, uint64_t count, int strings, size_t size) noexcept nogil
 cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogil
 

@@ -27,6 +27,9 @@ from node.engine.core.numbers cimport write_integer
 from node.engine.core.table cimport hash_of
 
 cdef enum:
+    WAITING_BYTES_MAX = 256 << 10
+
+cdef enum:
     PACK_END = 0xFF
     COUNT_UNKNOWN = 0xFFFF
     ZIPLIST_HEADER_BYTES = 10
@@ -100,6 +103,15 @@ cdef bint are_complete(Input* data, uint64_t count, int strings, size_t size) no
             return True
     data.missing, data.wrong = ahead.missing, ahead.wrong
     return False
+
+
+cdef uint64_t step_length(Input* data, int code, uint64_t most, AreComplete has_all) noexcept nogil:
+    """How many elements a step reads: `most`, or fewer if much input would wait for the rest. 0: see `data`."""
+    while not has_all(data, code, most):
+        if data.wrong != NULL or most == 1 or data.end - data.at <= WAITING_BYTES_MAX:
+            return 0
+        most, data.missing = most // 2, 0
+    return most
 
 
 cdef bint next_packed(Elements* elements, Input* data, Text* text) noexcept nogil:

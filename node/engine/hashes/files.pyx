@@ -21,7 +21,7 @@ from node.engine.files.listpacks cimport FRAME_BYTES_MAX, Text, begin_listpack, 
 from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.files.elements cimport (
     LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, ZIPLIST, ZIPMAP, Elements, are_complete, expect_elements, is_new, next_element,
-    open_elements, rewind,
+    open_elements, rewind, step_length,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport TIME_BYTES, Input, read_length, read_time, reply_error, skip_lengths, skip_strings
@@ -259,10 +259,14 @@ cdef void _share_names(Loaded* value, const Draft* draft) noexcept nogil:
 cdef bint _read_big(Elements* fields, Input* data, int code, Loaded* value) noexcept nogil:
     """Continues reading, to the end or for one step."""
     cdef BigHash* hash = <BigHash*> value.draft
-    cdef uint64_t stop = 2 * STEP_ELEMENTS if value.in_steps and fields.form == ONE_BY_ONE else UNKNOWN_COUNT
+    cdef uint64_t stop = UNKNOWN_COUNT
     cdef Field field
     cdef Text name, text
     cdef Filling filling
+    if value.in_steps and fields.form == ONE_BY_ONE:
+        stop = 2 * step_length(data, code, min(fields.count // 2, <uint64_t> STEP_ELEMENTS), _is_complete)
+        if not stop:
+            return False
     begin_filling(&filling, &hash.table)
     while fields.number < stop and _read_field(fields, data, code, value, &field, &name, &text):
         fill_in(&filling, new_record(field.name, field.name_size, STRING, field.text, field.size, field.expire_at_ms, NULL))
@@ -285,7 +289,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     cdef const unsigned char* start
     if value.draft != NULL:
         fields.form, fields.number, fields.count = ONE_BY_ONE, 0, value.left
-        return _is_complete(data, code, min(value.left // 2, <uint64_t> STEP_ELEMENTS)) and _read_big(&fields, data, code, value)
+        return _read_big(&fields, data, code, value)
     value.since_ms = 0
     if code in (TIMED_HASH, TIMED_LISTPACK):
         if not read_time(data, &value.since_ms):

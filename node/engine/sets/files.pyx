@@ -11,6 +11,7 @@ from node.engine.files.listpacks cimport Text, put_bytes
 from node.engine.core.buffer cimport append, reserve
 from node.engine.files.elements cimport (
     LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, Elements, are_complete, expect_elements, is_new, next_element, open_elements, rewind,
+    step_length,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, read_string, reply_error, reject_empty, signed_at, unsigned_at
@@ -24,6 +25,9 @@ from node.engine.sets.value cimport (
 )
 from node.engine.core.table cimport expect_keys, following
 from node.engine.core.values cimport STEP_ELEMENTS, Loaded, Saving, register_code, release
+
+cdef enum:
+    LONG_MEMBER_BYTES = 4096
 
 cdef enum:
     SET = 2
@@ -115,17 +119,18 @@ cdef void _finish(Draft* draft, const Limits* limits, Loaded* value) noexcept no
 
 
 cdef bint _load_small(Elements* members, Input* data, const Limits* limits, Loaded* value) noexcept nogil:
-    """Loads into any encoding. False if the set is invalid (see `data`) or seems to have a duplicate."""
+    """Loads into any encoding. False if the set is invalid (see `data`), has a long member, or seems to have a duplicate."""
     cdef Draft draft
     cdef Member member
     cdef Text text
     cdef bint is_fine = True
+    cdef size_t longest = max(<size_t> limits.set_value, <size_t> LONG_MEMBER_BYTES)
     memset(&draft, 0, sizeof(Draft))
     expect_elements(&value.seen, members.count)
     member.hashed = 0
     while is_fine and next_element(members, data, &value.text, &text):
         member.text, member.size = text.start, text.size
-        is_fine = is_new(&value.seen, text.start, text.size)
+        is_fine = text.size <= longest and is_new(&value.seen, text.start, text.size)
         if is_fine:
             draft_member(&draft, limits, &member)
     is_fine = is_fine and data.wrong == NULL and not data.missing
@@ -138,12 +143,20 @@ cdef bint _load_small(Elements* members, Input* data, const Limits* limits, Load
     return is_fine
 
 
+cdef bint _is_complete(Input* data, int code, uint64_t members) noexcept nogil:
+    return are_complete(data, members, 1, 0)
+
+
 cdef bint _load_big(Elements* members, Input* data, Loaded* value) noexcept nogil:
     """Continues reading, to the end or for one step."""
     cdef BigSet* set = <BigSet*> value.draft
-    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else UNKNOWN_COUNT
+    cdef uint64_t stop = UNKNOWN_COUNT
     cdef Filling filling
     cdef Text text
+    if value.in_steps and members.form == ONE_BY_ONE:
+        stop = step_length(data, SET, min(members.count, <uint64_t> STEP_ELEMENTS), _is_complete)
+        if not stop:
+            return False
     begin_filling(&filling, &set.table)
     while members.number < stop and next_element(members, data, &value.text, &text):
         fill_in(&filling, new_record(text.start, text.size, TRUE, NULL, 0, 0, NULL))
@@ -165,10 +178,10 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
         return _load_ints(data, limits, value)
     if value.draft != NULL:
         members.form, members.number, members.count = ONE_BY_ONE, 0, value.left
-        return are_complete(data, min(value.left, <uint64_t> STEP_ELEMENTS), 1, 0) and _load_big(&members, data, value)
+        return _load_big(&members, data, value)
     if not open_elements(&members, data, LISTPACK if code == SET_LISTPACK else ONE_BY_ONE, 1, &value.pack):
         return False
-    if members.form == ONE_BY_ONE and not value.in_steps and not are_complete(data, members.count, 1, 0):
+    if members.form == ONE_BY_ONE and not value.in_steps and not _is_complete(data, code, members.count):
         return False
     start = data.at
     if members.count <= <uint64_t> max(limits.set_ints, limits.set_entries):

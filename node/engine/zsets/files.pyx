@@ -16,6 +16,7 @@ from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_double
 from node.engine.files.elements cimport (
     LISTPACK, UNKNOWN_COUNT, ONE_BY_ONE, ZIPLIST, Elements, are_complete, expect_elements, is_new, next_element, open_elements, rewind,
+    step_length,
 )
 from node.engine.files.filling cimport Filling, begin_filling, end_filling, fill_in
 from node.engine.files.reading cimport Input, has, reply_error, skip_bytes, skip_strings
@@ -192,10 +193,14 @@ cdef void _rank(BigZset* zset, Buffer* read) noexcept nogil:
 cdef bint _read_any(Elements* members, Input* data, int code, const Limits* limits, Loaded* value) noexcept nogil:
     """Reads the remaining members, or one step of them. `value.name` collects an `Entry` for each."""
     cdef BigZset* zset = <BigZset*> value.draft
-    cdef uint64_t stop = STEP_ELEMENTS if value.in_steps and members.form == ONE_BY_ONE else UNKNOWN_COUNT
+    cdef uint64_t stop = UNKNOWN_COUNT
     cdef Filling filling
     cdef Entry entry
     cdef Text text
+    if value.in_steps and members.form == ONE_BY_ONE:
+        stop = step_length(data, code, min(members.count, <uint64_t> STEP_ELEMENTS), _is_complete)
+        if not stop:
+            return False
     begin_filling(&filling, &zset.table)
     while members.number < stop and next_element(members, data, &value.text, &text):
         if not _read_score(members, data, code, value, &entry.score):
@@ -224,7 +229,7 @@ cdef bint _load(Input* data, int code, const Limits* limits, Loaded* value) noex
     cdef Elements members
     if value.draft != NULL:
         members.form, members.number, members.count = ONE_BY_ONE, 0, value.left
-        return _is_complete(data, code, min(value.left, <uint64_t> STEP_ELEMENTS)) and _read_any(&members, data, code, limits, value)
+        return _read_any(&members, data, code, limits, value)
     if not open_elements(&members, data, form, 1 if form == ONE_BY_ONE else 2, &value.pack):
         return False
     if form != ONE_BY_ONE:

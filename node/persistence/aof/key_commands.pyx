@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Encodes a snapshot's keys as the commands that recreate them, for append-only files and slot migration.
 
-A collection is split over several commands, so that none runs for long. A type without such commands becomes a
+A collection is split over several commands, so that none takes much time or memory. A type without such commands becomes a
 RESTORE. Its payload must follow its length, so one that takes several steps is encoded twice: first to measure it.
 A step may end anywhere in a command.
 """
@@ -27,7 +27,7 @@ from node.engine.files.value cimport FOOTER_BYTES, payload_version, save_value
 from node.engine.hashes cimport value as hashes
 from node.engine.keyspace.snapshot cimport Encoder
 from node.engine.lists cimport value as lists
-from node.engine.lists.chunks cimport COMPRESSED, chunks_of
+from node.engine.lists.chunks cimport COMPRESSED, chunks_of, span_bytes
 from node.engine.lists.runs cimport Item
 from node.engine.sets cimport value as sets
 from node.engine.streams.value cimport is_stream
@@ -42,6 +42,7 @@ from node.formats.rdb.primitives import RdbDialect
 
 cdef enum:
     ELEMENTS_MAX = 64  # per command
+    COMMAND_BYTES = 1 << 20  # a command ends once its elements pass this
     WHOLE_LIST_CHUNKS_MAX = 1024
 
 cdef enum:  # phases
@@ -184,10 +185,45 @@ cdef void _put_commands(ValueWalk* walk, const char* record, Saving* to) noexcep
         begin_deferred(to, 0)
 
 
+cdef size_t _command_length(const ValueWalk* walk, const char* record) noexcept nogil:
+    """How many of the next elements go into one command."""
+    cdef size_t most = min(walk.left, walk.per_command), count = 0, size = 0, start
+    if not is_big(record):
+        return most
+    if walk.phase == LIST:  # reading ahead would decompress
+        start = lists.list_length(record) - walk.left
+        while most > 1 and span_bytes(lists.big_list(record), start, start + most - 1) > COMMAND_BYTES:
+            most //= 2
+        return most
+    cdef hashes.Cursor fields = walk.fields
+    cdef sets.Cursor members = walk.members
+    cdef zsets.Cursor scored = walk.scored
+    cdef arrays.Walk cells = walk.cells
+    cdef hashes.Field field = hashes.Field(NULL, 0, NULL, 0, 0)
+    cdef sets.Member member = sets.Member(NULL, 0, 0, 0)
+    cdef zsets.Member pair = zsets.Member(NULL, 0, 0)
+    cdef Item item = Item(NULL, 0)
+    cdef uint64_t index = 0
+    cdef char[CELL_DIGITS_MAX] digits
+    while count < most and size <= COMMAND_BYTES:
+        if walk.phase == HASH:
+            hashes.next_field(&fields, &field)
+        elif walk.phase == SET:
+            sets.next_member(&members, &member)
+        elif walk.phase == ZSET:
+            zsets.next_member(&scored, &pair)
+        else:
+            arrays.next_element(&cells, &index, &item)
+            read_cell(&item, digits)
+        size += field.name_size + field.size + member.size + pair.size + item.size
+        count += 1
+    return count
+
+
 cdef inline void _begin_element(ValueWalk* walk, const char* record, Saving* to, const char* command, size_t arguments) noexcept nogil:
-    """Counts an element of so many arguments, and begins a command for it if the last one is full."""
+    """Counts the next element, of so many arguments, and begins a command for it if the last one is full."""
     if not walk.left_in_command:
-        walk.left_in_command = min(walk.left, walk.per_command)
+        walk.left_in_command = _command_length(walk, record)
         begin_command(to, command, record, arguments * walk.left_in_command)
     walk.left -= 1
     walk.left_in_command -= 1
@@ -195,8 +231,8 @@ cdef inline void _begin_element(ValueWalk* walk, const char* record, Saving* to,
 
 cdef void _put_field(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
     cdef hashes.Field* field = &walk.expiring[walk.expiring_count]
-    hashes.next_field(&walk.fields, field)
     _begin_element(walk, record, to, b"HMSET", 2)
+    hashes.next_field(&walk.fields, field)
     put_arg(to, field.name, field.name_size)
     put_arg(to, field.text, field.size)
     walk.expiring_count += field.expire_at_ms != 0
@@ -230,8 +266,8 @@ cdef void _put_field_expiry(ValueWalk* walk, const char* record, Saving* to) noe
 
 cdef void _put_item(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
     cdef Item item = Item(b"", 0)
-    lists.next_item(&walk.items, &item)
     _begin_element(walk, record, to, b"RPUSH", 1)
+    lists.next_item(&walk.items, &item)
     if walk.items.big != NULL and chunks_of(walk.items.big)[walk.items.chunk].state == COMPRESSED:
         put_whole(&to.out, item.text, item.size)  # the next read of any list overwrites it
         to.work += item.size
@@ -241,8 +277,8 @@ cdef void _put_item(ValueWalk* walk, const char* record, Saving* to) noexcept no
 
 cdef void _put_member(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
     cdef sets.Member member = sets.Member(NULL, 0, 0, 0)
-    sets.next_member(&walk.members, &member)
     _begin_element(walk, record, to, b"SADD", 1)
+    sets.next_member(&walk.members, &member)
     if member.text == NULL:
         put_number(to, member.number)
     else:
@@ -252,8 +288,8 @@ cdef void _put_member(ValueWalk* walk, const char* record, Saving* to) noexcept 
 cdef void _put_scored(ValueWalk* walk, const char* record, Saving* to) noexcept nogil:
     cdef char[DOUBLE_BYTES_MAX] score
     cdef zsets.Member member = zsets.Member(b"", 0, 0)
-    zsets.next_member(&walk.scored, &member)
     _begin_element(walk, record, to, b"ZADD", 2)
+    zsets.next_member(&walk.scored, &member)
     put_whole(&to.out, score, write_double(score, member.score))
     put_arg(to, member.text, member.size)
 
@@ -262,9 +298,9 @@ cdef void _put_cell(ValueWalk* walk, const char* record, Saving* to) noexcept no
     cdef char[CELL_DIGITS_MAX] digits
     cdef uint64_t index = 0
     cdef Item item = Item(b"", 0)
+    _begin_element(walk, record, to, b"ARMSET", 2)
     arrays.next_element(&walk.cells, &index, &item)
     read_cell(&item, digits)
-    _begin_element(walk, record, to, b"ARMSET", 2)
     put_unsigned(to, index)
     put_arg(to, item.text, item.size)
     if not walk.left and arrays.array_cursor(record) != arrays.NO_INDEX:

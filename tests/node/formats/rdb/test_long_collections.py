@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import tracemalloc
 
 import pytest
 
@@ -71,3 +72,21 @@ def test_damage_has_the_same_effect(image: bytes) -> None:
         assert outcome(image[:at], 9000, streams=True) is None
         damaged = image[:at] + rng.choice([rng.randbytes(30), HUGE_LENGTHS]) + image[at + 30 :]
         assert outcome(damaged, 9000, streams=True) == outcome(damaged, len(image), streams=False)
+
+
+@pytest.mark.parametrize("write", ["SADD k", "HSET k N", "HSETEX k EX 90000 FIELDS 1 N", "ZADD k N"])
+def test_long_elements_do_not_wait_for_each_other(write: str) -> None:
+    with Node() as node:
+        for number in range(100):
+            node.call(*write.replace("N", str(number)).split(), random.randbytes(100_000))
+        node.call("SAVE")
+        image = (node.directory / "dump.rdb").read_bytes()
+    assert outcome(image, 60_000, streams=True) == outcome(image, len(image), streams=False)
+    reader = file.RdbReader(store_keys=lambda _db, _data, at: (at, 0, 0))
+    tracemalloc.start()
+    try:
+        for at in range(0, len(image), 60_000):
+            list(reader.feed(image[at : at + 60_000]))
+        assert tracemalloc.get_traced_memory()[1] < len(image) / 2
+    finally:
+        tracemalloc.stop()
