@@ -16,6 +16,19 @@ _SHORT_ARRAYS = range(0x90, 0xA0)  # their first bytes
 _LONG_ARRAYS = (0xDC, 0xDD)
 
 
+class _Buffers:
+    """Charges for msgpack's buffer, which grows to twice the longest item."""
+
+    def __init__(self, charge: Callable[[int], None]) -> None:
+        self._charge = charge
+        self.size_bytes = 0
+
+    def hold(self, item_bytes: int) -> None:
+        if 2 * item_bytes > self.size_bytes:
+            self._charge(2 * item_bytes - self.size_bytes)
+            self.size_bytes = 2 * item_bytes
+
+
 def pack(value: Any) -> bytes:
     """Encodes a small value at once."""
     packed: bytes = msgpack.Packer(buf_size=4096).pack(value)
@@ -24,11 +37,12 @@ def pack(value: Any) -> bytes:
 
 def packed_bulk(items: list[Any], charge: Callable[[int], None]) -> Steps[bytes]:
     """Encodes a list as a bulk string of RESP."""
-    chunks, chunk = [], bytearray()
+    chunks, chunk, buffers = [], bytearray(), _Buffers(charge)
     for number, piece in enumerate(_pieces(msgpack.Packer(buf_size=4096), items), 1):
         chunk += piece
         if len(chunk) >= _STEP_BYTES or not number % 512:
             charge(2 * len(chunk))
+            buffers.hold(len(piece))
             chunks.append(bytes(chunk))
             chunk.clear()
             yield
@@ -64,25 +78,31 @@ def unpacked_bulk(frame: bytes, charge: Callable[[int], None]) -> Steps[Any]:
     unpacker = msgpack.Unpacker(
         source, read_size=_STEP_BYTES, strict_map_key=False, max_buffer_size=0, list_hook=charged
     )
-    value = yield from _unpack(unpacker, memoryview(frame)[start:], charge)
-    charge(-len(frame))
+    buffers = _Buffers(charge)
+    value = yield from _unpack(unpacker, memoryview(frame)[start:], charge, buffers)
+    charge(-len(frame) - buffers.size_bytes)
     return value
 
 
-def _unpack(unpacker: msgpack.Unpacker, data: memoryview, charge: Callable[[int], None]) -> Steps[Any]:
+def _unpack(
+    unpacker: msgpack.Unpacker, data: memoryview, charge: Callable[[int], None], buffers: _Buffers
+) -> Steps[Any]:
     start, items = unpacker.tell(), []
     if data[start] in _SHORT_ARRAYS:
         for _ in range(unpacker.read_array_header()):
-            items.append((yield from _unpack(unpacker, data, charge)))  # noqa: PERF401
+            items.append((yield from _unpack(unpacker, data, charge, buffers)))  # noqa: PERF401
     elif data[start] in _LONG_ARRAYS:
         count = unpacker.read_array_header()
         charge(_OBJECT_BYTES * count)
         for _ in range(count):
             items.append(unpacker.unpack())
             if unpacker.tell() - start >= _STEP_BYTES // 4:
+                buffers.hold(unpacker.tell() - start)
                 start = unpacker.tell()
                 yield
     else:
-        return unpacker.unpack()
+        value = unpacker.unpack()
+        buffers.hold(unpacker.tell() - start)
+        return value
     yield
     return items

@@ -42,3 +42,19 @@ def test_replies_that_are_built_in_slices_do_not_count() -> None:
                 client.set("{a}0", 1)
             assert [len(each.result()) for each in reads] == [16384] * 4
             assert client.dbsize() == 20_000
+
+
+def test_a_long_series_from_another_shard_does_not_count() -> None:
+    with Cluster(shards=2, replicas=0) as cluster, ThreadPoolExecutor(1) as pool:
+        asked, owner = cluster.primaries
+        with Redis(port=owner.port, socket_timeout=60) as client:
+            client.eval(
+                "for i = 1, 1e5 do redis.call('TS.ADD', KEYS[1], i, i, 'LABELS', 'a', 'b') end", 1, "{a}"
+            )
+            fill(client, 1 << 20)
+            request = ("TS.MRANGE", "-", "+", "FILTER", "a=b")
+            reads = [pool.submit(Redis(port=asked.port).execute_command, *request) for _ in range(6)]
+            while not reads[-1].done():
+                client.set("{a}0", 1)
+            assert [len(each.result()) for each in reads] == [1] * 6
+            assert client.dbsize() == 20_001

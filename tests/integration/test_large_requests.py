@@ -625,3 +625,31 @@ def test_a_range_needs_memory_for_its_own_elements(ready_node):
     assert _error(client.call("ZRANGESTORE", "to", "zset", 0, 79)).startswith("OOM")
     assert _error(client.call("LMOVEM", "list", "to", "LEFT", "LEFT", "COUNT", 80, "BULK")).startswith("OOM")
     assert client.call("ZRANGESTORE", "to", "zset", 80, -1) == 19_920
+
+
+def test_a_long_field_is_copied_only_if_there_is_room(ready_node) -> None:
+    node = ready_node("--save", "")
+    client = node.connect()
+    client.call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC")
+    client.call("HSET", "h", "plain", bytes(60 * MB), "timed", bytes(60 * MB), "n", 1)
+    client.call("HEXPIRE", "h", 9999, "FIELDS", 1, "timed")
+    _limit(node.process.pid, 40 * MB)
+    for request in (
+        "HEXPIRE h 999 FIELDS 1 plain", "HGETEX h EX 999 FIELDS 1 plain", "HPERSIST h FIELDS 1 timed",
+        "FT.SEARCH i *", "FT.SEARCH i * RETURN 1 plain", "FT.AGGREGATE i * LOAD *",
+        "FT.AGGREGATE i * LOAD 1 plain",
+    ):  # fmt: skip
+        assert _error(client.call(*request.split())).startswith("OOM"), request
+    assert client.call("HEXPIRE", "h", 999, "FIELDS", 1, "n") == [1]
+    assert client.call("HEXPIRE", "h", 0, "FIELDS", 1, "plain") == [2]
+
+
+@pytest.mark.parametrize("write", ["RPUSH {b}", "SADD {b}", "HSET {b} N", "ZADD {b} N", "ARSET {b} N"])
+def test_a_moved_collection_of_long_elements_needs_room_only_once(write: str) -> None:
+    with testing.Cluster(shards=2, replicas=0, config={"cluster-node-timeout": 60_000}) as cluster:
+        source, target = cluster.primaries
+        for number in range(64):
+            source.call(*write.replace("N", str(number)).split(), b"%d" % number + bytes(MB))
+        _limit(target.pid, 115 * MB)
+        cluster.reshard([cluster.slot_of("b")], to=target)
+        assert target.call("MEMORY", "USAGE", "{b}") > 64 * MB

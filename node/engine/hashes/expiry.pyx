@@ -21,6 +21,8 @@ from node.engine.hashes.common cimport (
 from node.engine.hashes.value cimport Field, find_field, next_expiry, remove_field, set_field, set_field_expiry
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer, write_integer
+from node.engine.core.records cimport big_value, is_big
+from node.engine.core.shadows cimport shadow_of
 from node.engine.request cimport MISSING, FAILED, Key, Request
 
 from node.registry.keyspec import key as key_at
@@ -155,6 +157,19 @@ cdef inline void _give(Request request, Key* key, int arg, int64_t expire_at_ms,
         set_field_expiry(key, request.argv[arg], request.sizes[arg], max(expire_at_ms, 1))
 
 
+cdef bint _can_copy_fields(Request request, const Key* key, int first, int end) noexcept nogil:
+    """A change of expiry may copy a field, and a snapshot keeps the old one. False if the request is refused."""
+    cdef Field field
+    cdef size_t size = 0, longest = 0
+    cdef int arg
+    if not is_big(key.record):
+        return True
+    for arg in range(first, end):
+        if find_field(key.record, request.argv[arg], request.sizes[arg], &field):
+            size, longest = size + field.name_size + field.size, max(longest, field.name_size + field.size)
+    return request.has_memory(2 * longest if shadow_of(big_value(key.record)) == NULL else size + longest)
+
+
 # The HEXPIRE family
 
 
@@ -222,6 +237,8 @@ cdef int _expire(Request request, int64_t unit_ms, bint from_now, const char* in
     if found == MISSING:
         return _reply_each(request, end - first, -2)
     is_over, due_ms = request.is_over(expire_at_ms), next_expiry(key.record)
+    if not is_over and not _can_copy_fields(request, &key, first, end):
+        return 0
     _begin(&chosen, end - first)
     request.reply_length(c"*", end - first)
     for arg in range(first, end):
@@ -269,6 +286,8 @@ cdef int hpersist(Request request) noexcept nogil:
         return 0
     if found == MISSING:
         return _reply_each(request, request.argc - first, -2)
+    if not _can_copy_fields(request, &key, first, request.argc):
+        return 0
     due_ms = next_expiry(key.record)
     _begin(&chosen, request.argc - first)
     request.reply_length(c"*", request.argc - first)
@@ -486,6 +505,8 @@ cdef int hgetex(Request request) noexcept nogil:
         return 0
     is_over = options.expiries == GIVEN and request.is_over(options.expire_at_ms)
     if found:
+        if not _can_copy_fields(request, &key, options.first, options.first + options.count):
+            return 0
         due_ms = next_expiry(key.record)
     _begin(&chosen, options.count)
     request.reply_length(c"*", options.count)

@@ -18,7 +18,7 @@ def first_values(name: bytes, selection: Selection, docs: list[int]) -> Column:
     for at, text in enumerate(values):
         number = number_of(text)
         if number is not None and (abs(number) < _EXACT_MAX or not text.lstrip(b"-").isdigit()):
-            [matches] = source.texts(selection.view, [docs[at]], True)
+            [matches] = source.texts(selection.view, [docs[at]], True, selection.budget.check)
             if matches and not matches.startswith(b'["'):
                 values[at] = number
     return values

@@ -45,7 +45,29 @@ cdef bint _keep(void* context, Item item, Route route) noexcept nogil:
     return True
 
 
-cdef bytes _json_text(const Found* found, Py_ssize_t count, bint as_array):
+@cython.final
+cdef class _Copies:
+    """Copies text out of keys. `check` is told the total size beforehand, once that is large."""
+
+    cdef object _check
+    cdef size_t _size, _checked_size
+
+    def __cinit__(self, check):
+        self._check, self._checked_size = check, UNCHECKED_BYTES
+
+    cdef inline bytes of(self, const char* text, size_t size):
+        if self._check is not None:
+            self._size += OBJECT_BYTES + size
+            if self._size > self._checked_size:
+                self._check(self._size)
+                self._checked_size = self._size + UNCHECKED_BYTES // 16
+        return text[:size]
+
+
+cdef _Copies _UNCHECKED = _Copies(None)
+
+
+cdef bytes _json_text(const Found* found, Py_ssize_t count, bint as_array, _Copies copies):
     cdef Py_ssize_t at
     cdef Writer writer
     open_writer(&writer, TEXT_BYTES_MAX)
@@ -60,7 +82,7 @@ cdef bytes _json_text(const Found* found, Py_ssize_t count, bint as_array):
     try:
         if writer.has_failed:
             raise CommandError(_TOO_COSTLY)
-        return writer.text.start[:writer.text.size]
+        return copies.of(writer.text.start, writer.text.size)
     finally:
         close_pile(&writer.text)
 
@@ -125,23 +147,11 @@ cdef class Source:
         return self._found.size // sizeof(Found)
 
     cdef bytes text(self, const char* record, int64_t now_ms, bint lists_matches):
-        cdef const Found* found = NULL
-        cdef Py_ssize_t count = 0 if record == NULL else self.find(record, now_ms, &found)
-        if count < 0:
-            raise CommandError(_TOO_COSTLY)
-        if not count or (found.kind == IS_NULL and not lists_matches):
-            return None
-        if lists_matches:
-            return _json_text(found, count, True)
-        if found.kind == IS_STRING:
-            return found.text.start[:found.text.size]
-        if found.kind == IS_BOOLEAN:
-            return b"1" if found.item.tag == TRUE_TAG else b"0"
-        return _json_text(found, 1, False)
+        return _text(self, record, now_ms, lists_matches, _UNCHECKED)
 
-    def texts(self, View view not None, list docs not None, bint lists_matches, check=None):
+    def texts(self, View view not None, list docs not None, bint lists_matches, check):
         """Returns the first value of each document, or None. `check` gets their size so far, once that is large."""
-        cdef size_t size = 0
+        cdef _Copies copies = _Copies(check)
         cdef (const char*)[LOOKED_UP] records
         cdef list texts = [None if lists_matches else self._recalled(view, doc) for doc in docs]
         cdef Py_ssize_t at, start, place = 0
@@ -150,26 +160,36 @@ cdef class Source:
             for at in range(view.look_up(unknown, start, records)):
                 while texts[place] is not None:
                     place += 1
-                texts[place] = self.text(records[at], view.now_ms, lists_matches)
-                size += len(texts[place] or b"")
-                if size > UNCHECKED_BYTES and check is not None:
-                    check(size)
+                texts[place] = _text(self, records[at], view.now_ms, lists_matches, copies)
                 place += 1
         return texts
 
 
+cdef bytes _text(Source source, const char* record, int64_t now_ms, bint lists_matches, _Copies copies):
+    cdef const Found* found = NULL
+    cdef Py_ssize_t count = 0 if record == NULL else source.find(record, now_ms, &found)
+    if count < 0:
+        raise CommandError(_TOO_COSTLY)
+    if not count or (found.kind == IS_NULL and not lists_matches):
+        return None
+    if lists_matches:
+        return _json_text(found, count, True, copies)
+    if found.kind == IS_STRING:
+        return copies.of(found.text.start, found.text.size)
+    if found.kind == IS_BOOLEAN:
+        return b"1" if found.item.tag == TRUE_TAG else b"0"
+    return _json_text(found, 1, False, copies)
+
+
 def contents(View view not None, list docs not None, bint lists_matches, check):
     """Returns the names and values of each document. `check` is as for `Source.texts`."""
-    cdef size_t size = 0
+    cdef _Copies copies = _Copies(check)
     cdef (const char*)[LOOKED_UP] records
     cdef list all = []
     cdef int at
     while len(all) < len(docs):
         for at in range(view.look_up(docs, len(all), records)):
-            all.append([] if records[at] == NULL else _content(records[at], view.now_ms, lists_matches))
-            size += strings_bytes(all[len(all) - 1])
-            if size > UNCHECKED_BYTES:
-                check(size)
+            all.append([] if records[at] == NULL else _content(records[at], view.now_ms, lists_matches, copies))
     return all
 
 
@@ -185,20 +205,20 @@ cpdef size_t strings_bytes(strings) except? 0:
     return size
 
 
-cdef list _content(const char* record, int64_t now_ms, bint lists_matches):
+cdef list _content(const char* record, int64_t now_ms, bint lists_matches, _Copies copies):
     cdef list pairs = []
     cdef Cursor cursor
     cdef Field field
     cdef Found root
     if is_document(record):
         root = found_in(root_of(record))
-        return [b"$", _json_text(&root, 1, lists_matches)]
+        return [b"$", _json_text(&root, 1, lists_matches, copies)]
     if not is_hash(record):
         return pairs
     open_cursor(&cursor, record, now_ms)
     while next_field(&cursor, &field):
-        pairs.append(field.name[:field.name_size])
-        pairs.append(field.text[:field.size])
+        pairs.append(copies.of(field.name, field.name_size))
+        pairs.append(copies.of(field.text, field.size))
     return pairs
 
 

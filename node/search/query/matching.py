@@ -315,7 +315,7 @@ class Matcher:
         candidates, found = (yield from self._collect(among)), Hits()
         for at in range(len(candidates)):
             candidate = candidates.part(at, 1)
-            [text] = source.texts(self._view, candidate.docs(), is_json)
+            [text] = source.texts(self._view, candidate.docs(), is_json, self._budget.check)
             for stored in geometries_in(text, is_json) if text else ():
                 yield
                 if (yield from is_related(stored, node.relation, node.geometry)):
