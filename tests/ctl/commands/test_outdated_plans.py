@@ -152,6 +152,7 @@ def test_create_takes_no_node_that_has_joined_a_cluster_during_the_question(
     send(port, "CLUSTER RESET HARD", "CLUSTER ADDSLOTSRANGE 0 16383")
     wait_until(lambda: "OK" in ctl("call", f"--addr={port}", "SET", "a", "kept", status=None), "it serves")
     add = f"add-node {port + 2} --addr={port} --replica --yes".split()
+    monkeypatch.setattr("ctl.plan.add_remove.needs_new_id", lambda _: False)  # as other tools add it
     monkeypatch.setattr("ctl.commands.create.confirm", lambda *_, **__: ctl(*add))
     said = ctl("create", str(port + 1), str(port + 2), status=None)
     assert "already in a cluster" in said

@@ -8,12 +8,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 from click.testing import CliRunner
 
 from ctl.backup.commands.series import BackupLoop
 from ctl.cli import cli
+from ctl.commands.common import ClusterTarget, look
 from ctl.dashboard.commands.dashboard import Dashboard
 from ctl.dashboard.commands.key_routes import KeyRoutes
+from ctl.errors import CtlError
+from ctl.execute.fleet import Credentials
 from ctl.watch.execute import Sampler
 from shoal.testing import Cluster, Node, Server
 from small_clusters import send
@@ -242,3 +246,15 @@ def test_a_node_that_joins_another_cluster_takes_no_verb_along(
     assert "another cluster" in ctl("restore", str(folder), "--addr", moved, "--replace", status=3)
     ctl(*backup)
     assert len(list(folder.glob("*/manifest.json"))) == 2
+
+
+def test_the_key_browser_follows_no_node_into_another_cluster(ctl: Any, create: Any, node: Server) -> None:
+    port = create(2, 1)
+    where = ClusterTarget(tuple(ctl.cluster.addresses), Credentials(), None)
+    snapshot = trio.run(look, where)
+    ctl("stop", str(port))
+    send(port + 1, "CLUSTER RESET SOFT")
+    ctl("add-node", str(port + 1), "--replica", "--addr", node.address, "--yes")
+    node.call("SET", "a", "theirs")
+    with pytest.raises(CtlError, match="another cluster"):
+        trio.run(KeyRoutes(where.fleet, lambda: snapshot).answer, "read", {"key": "a"})

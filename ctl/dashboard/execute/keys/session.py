@@ -16,7 +16,8 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.execute.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
-from ctl.snapshot import Address, ClusterSnapshot, Member, owners
+from ctl.pin import Pin
+from ctl.snapshot import Address, ClusterSnapshot, Member, owners, pinned
 from gossip.slots import SlotSet, slot_in
 from node.resp.client import LinkError, ReplyError
 
@@ -59,7 +60,8 @@ class Session:
             return False
         self._refreshed = True
         seeds = [member.address for member in self.snapshot.members if member.address]
-        self.snapshot = await gather(self.fleet, seeds, patience_s=PATIENCE_S)
+        pin = Pin(frozenset(node for view in self.snapshot.views if view.owners() for node in view.by_id))
+        self.snapshot = await gather(self.fleet, pinned(seeds, pin), patience_s=PATIENCE_S)
         return True
 
     def slot_of(self, name: bytes) -> int:
