@@ -46,7 +46,6 @@ from ctl.pin import Pin
 from ctl.plan.change import Change, Roster
 from ctl.render import json_output
 from ctl.render.console import say, stderr, stdout
-from ctl.snapshot import pinned
 from ctl.text import json_text
 
 MODES = ("dry_run", "once", "pause", "resume")
@@ -114,10 +113,6 @@ def _locate(spec: Spec, options: dict[str, Any], *, may_create: bool) -> tuple[C
     addr, directory, user, password = (options[name] for name in ("addr", "directory", "user", "password"))
     if spec.nodes and not is_typed("addr"):
         addr = _listed_in(spec, seeds_of(addr))
-        if addr:  # the file has decided against SHOAL_DIR
-            return ChangeTarget(
-                pinned(addr), credentials(user, password, addr), None, options["timeout"]
-            ), None
     if not seeds_of(addr):
         unknown = ChangeTarget((), credentials(user, password), None, options["timeout"])
         if spec.nodes and not is_typed("directory"):

@@ -9,16 +9,14 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Addresses, json_option, run, target, target_options
 from ctl.commands.passthrough import PassthroughVerb
-from ctl.commands.two_clusters import has_conflict, require_harmless, require_no_conflict
 from ctl.errors import EXIT_FAILED
 from ctl.execute.call import call_each
-from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.redirects import REDIRECTS
 from ctl.plan.failover import find_one
 from ctl.render import json_output, replies
 from ctl.render.console import say
-from ctl.snapshot import Address, ClusterSnapshot, Member
+from ctl.snapshot import ClusterSnapshot, Member
 from node.resp.client import Reply, ReplyError
 
 
@@ -49,10 +47,7 @@ def command(
 
     async def ask() -> dict[str, Reply]:
         async with where.fleet() as fleet:
-            snapshot = await gather(fleet, where.seeds)
-            if has_conflict():
-                await _require_harmless(fleet, snapshot.views[0].address, args)
-            chosen = select(snapshot, node)
+            chosen = select(await gather(fleet, where.seeds), node)
             require_own_addresses(chosen)
             # A lost member may have no address, or one that is another member's now.
             at = {m.address: m for m in sorted(chosen, key=lambda m: m.reachable)}
@@ -80,12 +75,3 @@ def select(snapshot: ClusterSnapshot, name: str) -> list[Member]:
     primaries = tuple(member for member in snapshot.primaries if member not in snapshot.witnesses)
     groups = {"all": snapshot.members, "primaries": primaries, "replicas": snapshot.replicas}
     return list(groups[name]) if name in groups else [find_one(snapshot, name)]
-
-
-async def _require_harmless(fleet: Fleet, node: Address, args: tuple[str, ...]) -> None:
-    [answer] = await call_each(fleet, [node], ("COMMAND", "INFO", "|".join(args[:2]), args[0]))
-    match answer.reply:
-        case [[bytes(name), _, list(flags), *_], _] | [None, [bytes(name), _, list(flags), *_]]:
-            require_harmless(name.decode(errors="replace"), flags)
-        case _:
-            require_no_conflict()

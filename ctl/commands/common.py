@@ -24,7 +24,6 @@ from click.core import ParameterSource
 
 from ctl.commands.addresses import Addresses as Addresses
 from ctl.commands.addresses import addresses, login_in_urls
-from ctl.commands.two_clusters import note_conflict, require_no_conflict
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, allow_connections, as_ctl_errors
 from ctl.execute.gather import gather
@@ -308,7 +307,7 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
     seeds = seeds_of(addr)
     given = credentials(user, password, seeds)
     if seeds:
-        check_ignored_directory(seeds, directory, "SHOAL_ADDR", "SHOAL_DIR")
+        _warn_of_ignored_directory(directory)
         return ClusterTarget(pinned(seeds), given, None)
     cluster = finished_cluster(directory)
     known = cluster.credentials
@@ -319,19 +318,12 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
     return ClusterTarget(pinned(cluster.seeds(cluster.nodes)), replace(known, tls=tls), cluster)
 
 
-def check_ignored_directory(seeds: Addresses, directory: Path, used: str, ignored: str) -> None:
-    """Warns if it was given in the same way as the address. `used` and `ignored` are their variables.
-
-    If it holds other nodes, a verb that can ask before a change raises UsageError. The shell decides by
-    the command.
-    """
+def _warn_of_ignored_directory(directory: Path) -> None:
+    """Only if it was given in the same way as the address, so that neither is more explicit."""
     ctx = click.get_current_context()
-    is_tie = is_typed("directory") if is_typed("addr") else bool(os.environ.get(ignored))
+    is_tie = ctx.get_parameter_source("addr") == ctx.get_parameter_source("directory")
     if is_tie and not ctx.meta.get(ADDRESSES) and directory.is_dir():
-        note_conflict(seeds, directory)
-        if "yes" in ctx.params and ctx.command.name != "shell":
-            require_no_conflict()
-        ignored, used = ("--dir", "--addr") if is_typed("addr") else (ignored, used)
+        ignored, used = ("--dir", "--addr") if is_typed("addr") else ("SHOAL_DIR", "SHOAL_ADDR")
         say(f"{ignored} is ignored, because {used} selects the cluster.", err=True)
 
 

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import click
 
-from ctl.commands.addresses import addresses
 from ctl.commands.common import (
     Verb,
     any_local_cluster,
     confirm,
     directory_option,
-    is_typed,
     json_option,
     run,
     yes_option,
 )
-from ctl.commands.two_clusters import note_conflict, require_no_conflict
 from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
@@ -43,14 +39,11 @@ def command(directory: Path, timeout: float, yes: bool, as_json: bool) -> None:
 
     Only removes what create made: its processes, the directories of its nodes, and its record.
     """
-    destroy(any_local_cluster(directory), "SHOAL_ADDR", timeout, yes=yes, as_json=as_json)
+    destroy(any_local_cluster(directory), timeout, yes=yes, as_json=as_json)
 
 
-def destroy(cluster: LocalCluster, variable: str, timeout: float, *, yes: bool, as_json: bool) -> None:
-    """Asks for confirmation first. `variable` selects the nodes for other verbs. Raises CtlError."""
-    if yes and not is_typed("directory") and (exported := os.environ.get(variable)):
-        note_conflict(addresses(exported), cluster.directory)  # no question names the directory
-        require_no_conflict()
+def destroy(cluster: LocalCluster, timeout: float, *, yes: bool, as_json: bool) -> None:
+    """Asks for confirmation first. Raises CtlError."""
     count = plural(len(cluster.nodes), "node")
     shown = {*map(cluster.own_id, cluster.nodes)} - {""}
     confirm(

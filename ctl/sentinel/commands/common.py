@@ -13,7 +13,6 @@ import click
 from ctl.commands.addresses import addresses, login_in_urls
 from ctl.commands.common import (
     SharedOption,
-    check_ignored_directory,
     credentials,
     credentials_options,
     directory_of,
@@ -115,7 +114,6 @@ def sentinel_target(options: dict[str, Any]) -> SentinelTarget:
         # A sentinel without a password rejects AUTH with one argument, but accepts it with a user name.
         own = replace(own, user="default")
     if seeds:
-        check_ignored_directory(seeds, options["directory"], ADDRESS_VARIABLE, DIRECTORY_VARIABLE)
         return SentinelTarget(MonitoredPrimary(pinned(seeds), options["name"], given, own), None)
     cluster = local_sentinels(options["directory"])
     require_created(cluster)

@@ -8,7 +8,7 @@ import click
 
 from ctl.commands.common import Verb, json_option, yes_option
 from ctl.commands.destroy import destroy
-from ctl.sentinel.commands.common import ADDRESS_VARIABLE, directory_option, local_sentinels
+from ctl.sentinel.commands.common import directory_option, local_sentinels
 
 
 @click.command("destroy", cls=Verb, example="ctl sentinel destroy --yes")
@@ -27,4 +27,4 @@ def command(directory: Path, timeout: float, yes: bool, as_json: bool) -> None:
 
     Only removes what create made: its processes, their directories and its record.
     """
-    destroy(local_sentinels(directory, or_copy=True), ADDRESS_VARIABLE, timeout, yes=yes, as_json=as_json)
+    destroy(local_sentinels(directory, or_copy=True), timeout, yes=yes, as_json=as_json)

@@ -15,7 +15,6 @@ import click
 from ctl.commands.addresses import URLS_SELECT_DATABASE, database_in_urls, node_name
 from ctl.commands.common import json_option, run, seeds_of, target, target_options, yes_option
 from ctl.commands.passthrough import PassthroughVerb
-from ctl.commands.two_clusters import require_harmless, require_no_conflict
 from ctl.errors import EXIT_OK, CtlError, UsageError
 from ctl.execute.local.cluster import load
 from ctl.pin import Pin
@@ -92,7 +91,6 @@ async def _run(interpreter: Interpreter, argv: Argv, *, yes: bool) -> int:
     on_terminal = sys.stdin is not None and sys.stdin.isatty()
     if argv:
         request = interpreter.session.request(argv)
-        require_harmless(request.spec.name, request.spec.flags if request.spec.is_known else None)
         if request.spec.name in FLUSHES and on_terminal and not yes:
             from ctl.shell.commands.interactive import confirm_flush
 
@@ -105,7 +103,6 @@ async def _run(interpreter: Interpreter, argv: Argv, *, yes: bool) -> int:
         await Prompt(interpreter, yes=yes).run()
         return EXIT_OK
     else:
-        require_no_conflict()
         await Script(interpreter).run()
     return interpreter.status
 

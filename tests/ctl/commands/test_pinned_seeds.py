@@ -9,10 +9,8 @@ from typing import Any
 
 import pytest
 import trio
-from click.testing import CliRunner
 
 from ctl.backup.commands.series import BackupLoop
-from ctl.cli import cli
 from ctl.commands.common import ClusterTarget, look
 from ctl.dashboard.commands.dashboard import Dashboard
 from ctl.dashboard.commands.key_routes import KeyRoutes
@@ -195,38 +193,6 @@ def test_an_exported_address_beside_a_local_cluster_is_pointed_out(ctl: Any, nod
     assert "--dir is ignored" in ctl("status", "--addr", node.address, "--dir", str(ctl.directory))
     assert "ignored" not in ctl("status", "--addr", node.address)
     assert "SHOAL_ADDR is ignored" in ctl("stop", SHOAL_ADDR=node.address)
-
-
-def test_nothing_is_changed_while_two_clusters_are_selected(ctl: Any, create: Any, node: Server) -> None:
-    def status(line: str, address: str = node.address) -> int:
-        return (
-            CliRunner()
-            .invoke(cli, line, input="DEL k", env={**ctl.environment, "SHOAL_ADDR": address})
-            .exit_code
-        )
-
-    port = create(1, 0)
-    node.call("SET", "k", "value")
-    for line in (
-        "shell",
-        "shell FLUSHALL",
-        f"shell --dir {ctl.directory} --addr {node.address} DEL k",
-        "cluster call FLUSHALL SYNC",
-        "cluster call CONFIG SET maxmemory 1",
-        "cluster set-config maxmemory 1 --dry-run",
-        "cluster destroy --yes",
-    ):
-        assert status(line) == 2, line
-    assert (node.call("DBSIZE"), send(port, "DBSIZE")) == (1, 1)
-    for line in (
-        "shell GET k",
-        "cluster call DBSIZE",
-        "cluster call CONFIG GET port",
-        f"shell --addr {node.address}",
-    ):
-        assert status(line) == 0, line
-    for line in ("shell FLUSHALL", "cluster destroy --yes"):
-        assert status(line, f"localhost:{port}") == 0, line
 
 
 def test_a_node_that_joins_another_cluster_takes_no_verb_along(
