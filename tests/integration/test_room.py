@@ -241,7 +241,7 @@ def test_a_string_of_over_half_the_room_is_restored(cluster_node: Start, run: Ct
     assert node.client.strlen("big") == 7 * MB
 
 
-def test_an_import_reports_evictions_that_it_could_not_foresee(
+def test_an_import_measures_compressed_values(
     cluster_node: Start, ready_node: Callable[..., Any], run: Ctl
 ) -> None:
     """Compressed values need far more memory than their payloads."""
@@ -251,4 +251,18 @@ def test_an_import_reports_evictions_that_it_could_not_foresee(
     form(target)
     fill(target, OWN_KEYS, 10_000, "{a}")
     limit(target, 7 * MB)
+    assert "has no room" in run(target, "import", f"127.0.0.1:{port}", "--scan", "--yes", status=1)["error"]
+    assert target.client.info("stats")["evicted_keys"] == 0
+
+
+def test_an_import_reports_evictions_that_it_could_not_foresee(
+    cluster_node: Start, ready_node: Callable[..., Any], run: Ctl
+) -> None:
+    """The entries of one document in the target's index need far more memory than the document."""
+    port, target = ready_node().port, cluster_node()
+    redis.Redis(port=port).hset("h", "t", " ".join(f"w{number}" for number in range(100_000)))
+    form(target)
+    fill(target, OWN_KEYS, 10_000, "{a}")
+    target.client.execute_command("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+    limit(target, 2 * MB)
     assert "evict" in run(target, "import", f"127.0.0.1:{port}", "--scan", "--yes", status=1)["error"]
