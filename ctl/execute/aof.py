@@ -19,6 +19,8 @@ from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
 
 POLL_EVERY_S = 0.05
+BEGINS_WITHIN_S = 30.0
+"""A replica whose sync has failed begins no rewrite until the next one."""
 
 
 class NoAofError(CtlError):
@@ -29,6 +31,7 @@ async def await_aof(
     fleet: Fleet, node: Address, say: Callable[[str], None] = lambda _: None, *, is_new: bool = False
 ) -> None:
     """Raises NoAofError if the rewrite fails. With `is_new`, an AOF that the node has may be outdated."""
+    busy_s = trio.current_time()
     while True:
         info = await _persistence(fleet, node)
         is_scheduled = info.get("aof_rewrite_scheduled") == "1"
@@ -37,11 +40,12 @@ async def await_aof(
         is_missing = has_failed and info.get("aof_base_size") == "0"
         if not (is_new or is_missing or (info.get("aof_enabled") == "1" and (is_scheduled or is_running))):
             return
-        if not (is_running or (is_scheduled and info.get("rdb_bgsave_in_progress") == "1")):
-            if has_failed:
-                raise NoAofError(f"{node} cannot write its AOF", "Its log says why.")
-            if not is_scheduled:
-                return
+        if is_running or (is_scheduled and "1" in (info.get("rdb_bgsave_in_progress"), info.get("loading"))):
+            busy_s = trio.current_time()
+        elif not (is_scheduled or has_failed):
+            return
+        elif has_failed or trio.current_time() - busy_s > BEGINS_WITHIN_S:
+            raise NoAofError(f"{node} cannot write its AOF", "Its log says why.")
         say(f"{node} is writing its AOF")
         await trio.sleep(POLL_EVERY_S)
 

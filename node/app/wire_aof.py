@@ -89,7 +89,7 @@ def aof_fields(aof: Aof) -> Sources:
     return {
         "aof_enabled": Of(aof, "is_on"),
         "aof_rewrite_in_progress": Of(aof, "rewriting"),
-        "aof_rewrite_scheduled": Of(aof, "scheduled"),
+        "aof_rewrite_scheduled": Of(aof, "is_rewrite_pending"),
         "aof_last_rewrite_time_sec": Of(rewrites, "last_s"),
         "aof_current_rewrite_time_sec": If(Of(rewrites, "started_s"), Of(rewrites, "current_s"), -1),
         "aof_last_bgrewrite_status": If(Of(rewrites, "last_ok"), "ok", "err"),
@@ -110,7 +110,7 @@ def _running_fields(aof: Aof) -> Fields:
     return [
         ("aof_current_size", writer.size_bytes),
         ("aof_base_size", aof.base_bytes),
-        ("aof_pending_rewrite", aof.scheduled),
+        ("aof_pending_rewrite", aof.is_rewrite_pending),
         ("aof_buffer_length", writer.buffer_bytes),
         ("aof_pending_bio_fsync", writer.syncing),
         ("aof_delayed_fsync", writer.delayed_fsync),

@@ -230,9 +230,7 @@ def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, refuses_e
     The replicas of a Shoal cluster refuse to copy a primary only if it returns empty.
     """
     info = victim.view.info if victim.view else {}
-    has_aof = (
-        info.get("aof_enabled") == "1" and info.get("aof_last_bgrewrite_status") != "err"
-    )  # or a stale one
+    has_aof = info.get("aof_enabled") == "1" and info.get("aof_last_bgrewrite_status") != "err"
     if victim.view is None or has_aof:
         return False
     if not victim.view.key_count and info.get("number_of_libraries", "0") == "0":

@@ -60,7 +60,7 @@ AGREE_TIMEOUT_S = 30.0
 HEARD_EVERY_S = 0.005
 HEARD_TIMEOUT_S = 1.0
 # A primary that gives away its last slot becomes a replica of the new owner, and learns the rest from it.
-NO_PRIMARY = "SETSLOT only with masters"
+NO_PRIMARY = ("SETSLOT only with masters", "LOADING ")
 SETSLOT_TRIES = 3
 SETSLOT_LANES = 16
 REPLICAS_TIMEOUT_MS = 2000
@@ -456,9 +456,9 @@ class KeyMover:
         deaf.add(node)
 
     async def _setslot(
-        self, node: Address, wanted: Sequence[Command], *, unless: str | None = None, kept: bool = False
+        self, node: Address, wanted: Sequence[Command], *, unless: Sequence[str] = (), kept: bool = False
     ) -> None:
-        """Sends CLUSTER SETSLOT. Raises CtlError for a refusal, unless its text contains `unless`.
+        """Sends CLUSTER SETSLOT. Raises CtlError for a refusal, unless its text contains one of `unless`.
 
         With `kept`, nodes that support it reply only once the change is on their replicas and on disk. Valkey
         always waits for replicas. A node refuses if a replica does not answer because it has died; on the
@@ -474,7 +474,7 @@ class KeyMover:
                 raise refused(node, f"CLUSTER SETSLOT {args[0]!s} {args[1]!s}", error)
 
     async def _setslot_all(
-        self, node: Address, wanted: Sequence[Command], unless: str | None, *, kept: bool
+        self, node: Address, wanted: Sequence[Command], unless: Sequence[str], *, kept: bool
     ) -> list[tuple[Command, ReplyError]]:
         """Returns the commands that failed. If each waits for replicas, several are sent concurrently."""
         failed: list[tuple[Command, ReplyError]] = []
@@ -485,7 +485,7 @@ class KeyMover:
             commands = [("CLUSTER", "SETSLOT", *args, *until) for args in share]
             replies = await self._fleet.pipeline(node, commands, timeout_s=CALL_TIMEOUT_S, lane=lane)
             for args, reply in zip(share, replies, strict=True):
-                if isinstance(reply, ReplyError) and not (unless and unless in reply.text):
+                if isinstance(reply, ReplyError) and not any(text in reply.text for text in unless):
                     failed.append((args, reply))
 
         waits = node in self._propagates_setslot and (asks or node not in self._waits_if_asked)

@@ -139,6 +139,11 @@ class Aof:
         return self.is_starting and (self.rewriting or (self.scheduled and not self._is_data_dropped()))
 
     @property
+    def is_rewrite_pending(self) -> bool:
+        """Whether a rewrite is scheduled, or the first one has failed and will be tried again."""
+        return self.scheduled or (self.is_starting and not self.rewriting)
+
+    @property
     def rewriting(self) -> bool:
         return self._bases.current is not None
 

@@ -75,10 +75,9 @@ def test_a_library_that_arrives_during_the_question_is_saved(
     assert send(port, "FCALL f 0") == 7
 
 
-def test_no_node_is_restarted_from_an_outdated_aof(
-    ctl: Any, drill: Any, create: Create, redis_server_path: str
-) -> None:
-    port = create(1, 0, "--server", redis_server_path)
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_no_node_is_restarted_from_an_outdated_aof(ctl: Any, drill: Any, create: Create, server: str) -> None:
+    port = create(1, 0, "--server", server if server == "shoal" else program(server))
     for value in ("yes", "no"):
         ctl("set-config", "appendonly", value, "--yes")
     [node] = ctl.cluster.nodes
