@@ -24,6 +24,7 @@ from ctl.execute.missed_rotation import require_rotated
 from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
 from ctl.sentinel.execute.gather import PROGRAM, MonitoredPrimary
+from ctl.sentinel.execute.strangers import require_unwatched
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
@@ -55,15 +56,16 @@ def watch_of(cluster: LocalCluster) -> MonitoredPrimary:
 
 
 async def create_watched(
-    spec: SentinelSpec, on_event: OnEvent, *, timeout_s: float
+    spec: SentinelSpec, on_event: OnEvent, *, timeout_s: float, owns_ports: bool = False
 ) -> tuple[LocalCluster, SentinelSnapshot]:
     """Starts servers and sentinels. Raises CtlError. If it stops half-way, it cleans up as described in
-    `ctl.execute.create`.
+    `ctl.execute.create`. If the caller `owns_ports`, no other deployment can know them.
     """
     host = await ip_of(spec.host)
     with reserved_directory(spec.directory):
         require_unused_directory(spec.directory)
         async with reserved_ports(partial(_choose_ports, spec, host), on_event) as chosen:
+            await require_unwatched(host, () if owns_ports else chosen)
             cluster = _prepare(spec, host, chosen[: spec.replicas + 1], chosen[spec.replicas + 1 :])
             return await or_give_up(cluster, _start_all(cluster, on_event, timeout_s))
 

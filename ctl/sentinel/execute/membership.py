@@ -25,7 +25,7 @@ from ctl.plan.users import shared
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.deployment import save_sentinel
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
-from ctl.sentinel.execute.strangers import require_no_strangers
+from ctl.sentinel.execute.strangers import require_no_strangers, require_unwatched
 from ctl.sentinel.plan.membership import AlreadyMemberError, Removal, require_unused
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info, server_name
@@ -57,6 +57,7 @@ async def start_one_more(
 ) -> tuple[LocalCluster, Address]:
     """Starts a new local replica or sentinel. Raises CtlError if it does not start."""
     node = LocalNode(next_port(cluster, is_sentinel=is_sentinel), is_sentinel=is_sentinel)
+    await require_unwatched(cluster.host, [node.port], snapshot)
     home, given = cluster.node_directory(node), cluster.credentials
     if not is_sentinel:
         async with Fleet(given) as fleet:

@@ -7,13 +7,15 @@ adopt the other primary of the same name, and make all our servers copy it.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 
 import trio
 
 from ctl.errors import CtlError
 from ctl.execute.call import call_each
-from ctl.execute.fleet import Fleet
+from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.inspection import parse_config
 from ctl.sentinel.execute.gather import ask_sentinel
@@ -24,6 +26,8 @@ from node.resp.client import LinkError, ReplyError
 
 FOUND_AFTER_S = 3
 """Sentinels reconnect once a second, and an uptime may be rounded up by another."""
+LISTEN_S = 1.5
+_introductions_in = re.compile(rb"sentinel-(\w{8})-cmd\r").findall
 _sentinels_in = re.compile(r" addr=(\S+):\d+ .* name=sentinel-(\w{8})-cmd ").findall
 
 
@@ -34,17 +38,46 @@ async def require_no_strangers(fleet: Fleet, snapshot: SentinelSnapshot, address
     [clients] = await call_each(fleet, [address], ("CLIENT", "LIST"))
     if not isinstance(clients.reply, bytes):
         return [f"Other sentinels may still know {address}: CLIENT LIST has failed there."]
-    known = {view.sentinel_id for view in snapshot.sentinels}
-    known |= {peer.get("runid", "") for view in snapshot.sentinels for peer in view.peers}
-    known = {each[:8] for each in known | await _harmless_peers(fleet, address, snapshot.name)}
+    known = _own_ids(snapshot) | {each[:8] for each in await _harmless_peers(fleet, address, snapshot.name)}
     found = _sentinels_in(clients.reply.decode(errors="replace"))
     if strangers := sorted({f"{each} on {host}" for host, each in found if each not in known}):
-        raise CtlError(
-            f"sentinels of another deployment still know {address}: {listed(strangers)}",
-            "The two would merge, and one would lose its data. "
-            "Stop it, and run `ctl sentinel remove` for it in that deployment first.",
-        )
+        raise _known_elsewhere(address, strangers, "Stop it, and run")
     return []
+
+
+async def require_unwatched(
+    host: str, ports: Iterable[int], snapshot: SentinelSnapshot | None = None
+) -> None:
+    """For free ports of this machine: listens there for strangers that use no TLS. Raises CtlError."""
+    callers: dict[int, set[str]] = {port: set() for port in ports}
+
+    async def hear(port: int, stream: trio.SocketStream) -> None:
+        with suppress(trio.BrokenResourceError):
+            async for data in stream:
+                callers[port].update(each.decode() for each in _introductions_in(data))
+
+    async def listen(port: int) -> None:
+        with suppress(OSError), trio.move_on_after(LISTEN_S):  # the node's start reports a busy port
+            await trio.serve_tcp(partial(hear, port), port, host=host)
+
+    await concurrently(partial(listen, port) for port in callers)
+    for port, found in callers.items():
+        if strangers := sorted(found - _own_ids(snapshot) if snapshot else found):
+            raise _known_elsewhere(Address(host, port), strangers, "Start its former node, or run")
+
+
+def _own_ids(snapshot: SentinelSnapshot) -> set[str]:
+    """Shortened, as in the names of connections."""
+    peers = (peer.get("runid", "") for view in snapshot.sentinels for peer in view.peers)
+    return {each[:8] for each in (*peers, *(view.sentinel_id for view in snapshot.sentinels))}
+
+
+def _known_elsewhere(address: Address, strangers: list[str], remedy: str) -> CtlError:
+    return CtlError(
+        f"sentinels of another deployment still know {address}: {listed(strangers)}",
+        f"The two would merge, and one would lose its data. {remedy} `ctl sentinel remove` for it "
+        "in that deployment first.",
+    )
 
 
 async def _harmless_peers(fleet: Fleet, address: Address, name: str) -> set[str]:

@@ -42,7 +42,7 @@ class SentinelRig(Rig):
             directives=self._directives(self._options.common),
             credentials=self._first_credentials(),
         )
-        await create_watched(spec, ignore, timeout_s=TIMEOUT_S)
+        await create_watched(spec, ignore, timeout_s=TIMEOUT_S, owns_ports=True)
 
     async def _topology(self, fleet: Fleet) -> object:
         return [[view.primary.get(name) for name in _SETTINGS] for view in await self._views(fleet)]

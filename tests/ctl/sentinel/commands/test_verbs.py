@@ -13,6 +13,7 @@ from redis import Redis, RedisError
 from ctl.execute.fleet import Credentials
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from programs import program
 from waiting import wait_until
 from watching import DOWN_AFTER_MS, NAME, kill_primary, primary_client, problems
 
@@ -301,5 +302,29 @@ def test_no_node_joins_that_other_sentinels_know(watched: Any, free_run: Callabl
         with Redis(*addresses(theirs, "sentinels")[0]) as client:
             client.sentinel_remove(NAME)
         assert "another deployment" in watched("add", sentinel, "--sentinel", "--yes", status=1)
+    finally:
+        other("destroy", "--yes")
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_no_local_node_takes_a_port_that_other_sentinels_know(
+    watched: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch, server: str
+) -> None:
+    monkeypatch.setattr("ctl.sentinel.execute.strangers.LISTEN_S", 3)
+    other, port = type(watched)(watched.directory.with_name("other"), "sentinel"), free_run(4)
+    shape = ("--quorum=1", "--sentinels=1", "--down-after=120000")
+    theirs = (
+        "--server",
+        server if server == "shoal" else program(server),
+        "--password=secret",
+        "--replicas=0",
+    )
+    other("create", f"--base-port={port + 1}", f"--sentinel-port={port + 2}", *shape, *theirs)
+    try:
+        other("stop", str(port + 1))
+        create = ("create", f"--base-port={port}", f"--sentinel-port={port + 3}", *shape)
+        assert "another deployment" in watched(*create, "--replicas=1", status=1)
+        watched(*create, "--replicas=0")
+        assert "another deployment" in watched("add", "--yes", status=1)
     finally:
         other("destroy", "--yes")
