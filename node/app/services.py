@@ -513,6 +513,7 @@ class Services:
     def _make_eviction(self) -> None:
         self.cron.every_round += [partial(self.compression.hint_in, self.aof.writer), self.compression.tick]
         self.cron.every_second.append(dictionaries.sweep)
+        self.loading.on_progress.append(self.lazyfree.keep_pace)
         self.loading.on_progress.append(self.compression.follow_loading)
         self.eviction = Eviction(
             self.context,

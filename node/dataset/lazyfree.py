@@ -45,13 +45,14 @@ class LazyFree:
         self._keys_freed = 0
         engine.reset_freed()
 
-    def take(self, partitions: Iterable[Sized | None]) -> None:
-        """Takes over partitions that their database has already dropped.
-
-        As in the engine's queue, memory has a ceiling while earlier ones wait.
-        """
+    def keep_pace(self) -> None:
+        """As in the engine's queue, memory has a ceiling while partitions wait. This frees down to it."""
         while self._keys and counted_bytes() > self._ceiling_bytes:
             self.work(0)
+
+    def take(self, partitions: Iterable[Sized | None]) -> None:
+        """Takes over partitions that their database has already dropped."""
+        self.keep_pace()
         if not self._keys:
             self._ceiling_bytes = counted_bytes() + engine.GROWTH_BYTES
         for partition in filter(None, partitions):

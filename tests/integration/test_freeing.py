@@ -98,3 +98,23 @@ def test_dropped_values_do_not_pile_up(ready_node: Any, commands: list[str]) -> 
         for command in 20 * commands:
             transaction.execute_command(*command.split())
         assert transaction.info().execute()[-1]["used_memory"] < 4 * before_bytes + 4 * MB
+
+
+@pytest.mark.parametrize("way", ["disabled", "flushdb"])
+def test_a_full_sync_frees_the_old_data_as_fast_as_it_loads(ready_node: Any, way: str) -> None:
+    options = (
+        "--enable-debug-command",
+        "yes",
+        "--repl-diskless-sync-delay",
+        "0",
+        "--repl-diskless-load",
+        way,
+    )
+    primary, replica = (ready_node(*options, "--rdbcompression", "no") for _ in range(2))
+    for node in (primary, replica):
+        node.connect().call("DEBUG", "POPULATE", 100_000, "key", 1000)
+    with redis.Redis(port=replica.port, socket_timeout=60) as client:
+        before_bytes = client.info()["used_memory"]
+        client.replicaof("127.0.0.1", primary.port)
+        wait_until(lambda: client.info()["master_link_status"] == "up")
+        assert client.info()["used_memory_peak"] < 1.2 * before_bytes
