@@ -17,9 +17,9 @@ class OtherClusterError(UnreachableError):
 
 
 def server_ids(info: Mapping[str, str]) -> frozenset[str]:
-    """The run and replication IDs in a single server's INFO."""
+    """The run and replication IDs in a single server's INFO; for a proxy port, those of some nodes."""
     if "proxy_missing_shards" in info:  # any node of its cluster may answer
-        return frozenset()
+        return frozenset(info.get("proxy_members", "").split())
     ids = (info.get(name, "") for name in ("run_id", "master_replid", "master_replid2"))
     return frozenset(each for each in ids if each.strip("0"))
 

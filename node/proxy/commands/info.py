@@ -38,6 +38,7 @@ _OF_PRIMARIES = ("memory", "persistence", "replication", "latencystats", "keyspa
 _EMPTY = ("cluster_info", "hotkeys")  # their commands are refused
 _OF_ONE_SHARD = re.compile(r"slave.*|replica_.*|master_(?!failover_state).*|total_disconnect_.*")
 _DAY_S = 86400
+_LISTED_MEMBERS = 16
 
 
 @serves(b"INFO", in_transaction=True)
@@ -234,12 +235,14 @@ class InfoCollector:
     def _cluster(self) -> Section:
         members = self._deps.state.members.values()
         missing = self._missing | {each for each in members if each.unreachable and not each.handshake}
+        ids = sorted(each.node_id[:12] for each in members if not each.handshake)
         me = self._deps.state.me
         endpoints = audience(self._deps.config, self._address)
         port, tls_port = endpoints.ports(me)
         return self._own("cluster") | {
             "cluster_enabled": "0",
             "proxy_node": f"id={me.node_id},ip={endpoints.ip(me)},port={port},tls_port={tls_port}",
+            "proxy_members": " ".join(ids[:_LISTED_MEMBERS]),
             "proxy_missing_shards": str(len(missing & self._primaries)),
             "proxy_missing_nodes": str(len(missing)),
         }

@@ -1,6 +1,7 @@
 """Sessions during which nodes fail and slots move."""
 
 import pytest
+from redis import Redis, RedisError
 
 from node.base.quoting import quote
 from shoal.testing import Cluster, Node
@@ -158,3 +159,22 @@ def test_a_session_sends_nothing_to_another_single_server(piped, line):
         node.call("SET", "k", "other")
         assert session(line) == ["-UNREACHABLE"]
         assert node.call("GET", "k") == b"other"
+
+
+def test_a_session_at_a_proxy_port_keeps_to_its_cluster(piped, free_port):
+    config = {"cluster-proxy-port": (port := free_port())}
+
+    def await_port() -> None:
+        wait_until(lambda: Redis(port=port).set("k", "v"), not_yet=RedisError)
+
+    with Cluster(shards=1, replicas=0, config=config) as cluster:
+        await_port()
+        session = piped(f"redis://127.0.0.1:{port}")
+        assert session("GET k") == ["v"]
+        cluster.primaries[0].restart()
+        await_port()
+        assert session("GET k") == ["v"]
+    with Cluster(shards=1, replicas=0, config=config) as other:
+        await_port()
+        assert session("FLUSHALL") == ["-UNREACHABLE"]
+        assert other.primaries[0].call("DBSIZE") == 1
