@@ -149,3 +149,13 @@ def test_hashes_that_a_replay_leaves_plain_get_their_template_before_any_is_evic
         wait_until(lambda: data_bytes(client) < limit_bytes)
         client.set("other", 1)
         assert (client.dbsize(), client.info()["evicted_keys"]) == (421, 0)
+
+
+def test_a_copy_of_a_vector_set_takes_its_memory_at_once() -> None:
+    with Node(config={"enable-debug-command": "yes"}) as node, Redis(port=node.port) as client:
+        for number in range(200):
+            node.call("VADD", "k", "VALUES", 1500, *range(number, number + 1500), number, "NOQUANT")
+        client.copy("k", "copy")
+        before_bytes = data_bytes(client)
+        node.call("DEBUG", "RELOAD")
+        assert data_bytes(client) < before_bytes + 500_000

@@ -9,9 +9,6 @@ Nodes have consecutive indices (`position`) from 0, so a link takes 4 bytes and 
 They are stored in chunks of a few hundred kilobytes; a small graph has one chunk, which grows. The vectors of
 a chunk are contiguous, because a search reads about ten vectors for each list of links.
 
-A copy of a graph has its own nodes but shares the vectors, which take most of the memory. Writing a vector to
-a shared chunk first copies that chunk's vectors.
-
 Source: Redis 8's page on vector sets, and VEMB … RAW there, for the forms.
 """
 
@@ -38,7 +35,7 @@ products.of_differences = shoal_differences
 cdef enum:
     CHUNK_BYTES = 1 << 18
     FIRST_POSITIONS = 2
-    OWNERS_BYTES = 16  # before a chunk's slots: the reference count, and the padding before that
+    SLOTS_HEAD_BYTES = 16  # before a chunk's slots: the size of the padding before that
     LINE_BYTES = 64
     ALIGNED_BYTES_MIN = 4096  # larger chunks start at a cache line, so that a vector touches one fewer
     CLOSED_NODES = 1000  # nodes freed per step
@@ -58,31 +55,29 @@ cdef void _lay_out(Graph* graph, uint32_t capacity) noexcept nogil:
 
 
 cdef inline size_t _chunk_bytes(const Graph* graph) noexcept nogil:
-    return OWNERS_BYTES + graph.capacity * (graph.slot_bytes + graph.node_bytes)
+    return SLOTS_HEAD_BYTES + graph.capacity * (graph.slot_bytes + graph.node_bytes)
 
 
-cdef inline size_t* _owners(char* slots) noexcept nogil:
-    """The reference count: how many graphs share these slots."""
-    return <size_t*> (slots - OWNERS_BYTES)
+cdef inline size_t* _padding(char* slots) noexcept nogil:
+    """How far the slots were moved to align them."""
+    return <size_t*> (slots - SLOTS_HEAD_BYTES)
 
 
 cdef char* _new_slots(const Graph* graph) noexcept nogil:
     cdef size_t size = graph.capacity * graph.slot_bytes, mask = LINE_BYTES - 1 if size >= ALIGNED_BYTES_MIN else 0
-    cdef char* slots = <char*> allocate(OWNERS_BYTES + mask + size) + OWNERS_BYTES
+    cdef char* slots = <char*> allocate(SLOTS_HEAD_BYTES + mask + size) + SLOTS_HEAD_BYTES
     cdef size_t padding = -<size_t> slots & mask
     slots += padding
-    _owners(slots)[0], _owners(slots)[1] = 1, padding
+    _padding(slots)[0] = padding
     return slots
 
 
 cdef void _release_slots(char* slots) noexcept nogil:
-    _owners(slots)[0] -= 1
-    if not _owners(slots)[0]:
-        free(<char*> _owners(slots) - _owners(slots)[1])
+    free(<char*> _padding(slots) - _padding(slots)[0])
 
 
 cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t capacity) noexcept nogil:
-    """Gives a chunk new, unshared slots and copies its first `capacity` slots into them."""
+    """Gives a chunk new slots and copies its first `capacity` slots into them."""
     cdef char* slots = _new_slots(graph)
     memcpy(slots, chunk.slots, capacity * graph.slot_bytes)
     _release_slots(chunk.slots)
@@ -90,9 +85,7 @@ cdef void _renew_slots(const Graph* graph, Chunk* chunk, size_t capacity) noexce
 
 
 cdef char* own_slot(const Graph* graph, uint32_t position) noexcept nogil:
-    """A node's slot, for writing. Copies the chunk's slots first if they are shared."""
-    if _owners(chunk_of(graph, position).slots)[0] > 1:
-        _renew_slots(graph, chunk_of(graph, position), graph.capacity)
+    """A node's slot, for writing."""
     return <char*> slot_at(graph, position)
 
 
@@ -222,8 +215,8 @@ cdef void copy_graph(const Graph* graph, Graph* other) noexcept nogil:
     other[0] = graph[0]
     other.chunks, other.chunk_count, other.searches = NULL, 0, NULL
     for at in range(graph.chunk_count):
-        _owners(graph.chunks[at].slots)[0] += 1
-        memcpy(_add_chunk(other, graph.chunks[at].slots).nodes, graph.chunks[at].nodes, graph.capacity * graph.node_bytes)
+        slots = <char*> memcpy(_new_slots(graph), graph.chunks[at].slots, graph.capacity * graph.slot_bytes)
+        memcpy(_add_chunk(other, slots).nodes, graph.chunks[at].nodes, graph.capacity * graph.node_bytes)
     for position in range(graph.count):
         node = node_at(other, position)
         attributes = attributes_of(node, &size)
