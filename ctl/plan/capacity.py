@@ -122,7 +122,8 @@ def eviction_risk(replica: Member, primary: Member) -> str:
         return exposed
     if _evicts_more(own, primary.view):
         room_bytes = NEARLY_FULL * own.limit_bytes
-    elif theirs.limit_bytes <= own.limit_bytes and _is_full_cache(primary.view):
+    elif theirs.limit_bytes <= own.limit_bytes and theirs.used_bytes >= FULL * theirs.limit_bytes:
+        # The primary hovers around its limit, and its writes evict anyway.
         room_bytes = max(own.limit_bytes, COPY_GROWTH * theirs.used_bytes + COPY_EXTRA_BYTES)
     else:
         room_bytes = own.limit_bytes
@@ -132,12 +133,6 @@ def eviction_risk(replica: Member, primary: Member) -> str:
         f"{replica.name} would evict keys that its primary keeps, now or after a few writes: "
         f"they need {size(own.used_bytes)}, and its maxmemory is {size(own.limit_bytes)} ({own.policy})"
     )
-
-
-def _is_full_cache(view: NodeView) -> bool:
-    """Whether the node hovers around its limit, so that its writes evict anyway."""
-    capacity, has_evicted = Capacity.of(view.address, view.info), view.info.get("evicted_keys", "0") != "0"
-    return capacity.used_bytes >= (NEARLY_FULL if has_evicted else FULL) * capacity.limit_bytes
 
 
 def _evicts_more(target: Capacity, source: NodeView) -> bool:

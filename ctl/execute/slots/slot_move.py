@@ -303,7 +303,7 @@ class KeyMover:
         sizes: dict[tuple[int, bytes], int] = {}
         for db in {db for db, _ in listed} if watch or route.source not in self._in_slices else ():
             some = [key for (of, _), keys in listed.items() if of == db for key in keys]
-            found = await self._sizes(route.source, some, db)
+            found = await self._sizes(route.source, some, db, *(("SAMPLES", "0") if watch else ()))
             if watch and not found:
                 found = await watch.measure(route.source, route.target, db, some)
             sizes |= {(db, key): size for key, size in found.items()}
@@ -323,14 +323,18 @@ class KeyMover:
             await watch.require_no_evictions(route.target)
         return errors, count
 
-    async def _sizes(self, source: Address, keys: Sequence[bytes], db: int) -> dict[bytes, int]:
+    async def _sizes(
+        self, source: Address, keys: Sequence[bytes], db: int, *options: str
+    ) -> dict[bytes, int]:
         """Sizes in bytes by key, from MEMORY USAGE; empty if the node lacks that command."""
         sizes: dict[bytes, int] = {}
         for start in range(0, len(keys), PIPELINE_KEYS):
             if not self._measures.get(source, True):
                 return {}
             some = keys[start : start + PIPELINE_KEYS]
-            replies = await self._fleet.pipeline(source, [("MEMORY", "USAGE", key) for key in some], db=db)
+            replies = await self._fleet.pipeline(
+                source, [("MEMORY", "USAGE", key, *options) for key in some], db=db
+            )
             if any(isinstance(reply, ReplyError) and reply.code == "ERR" for reply in replies):
                 self._measures[source] = False
             sizes.update((key, reply) for key, reply in zip(some, replies, strict=True) if type(reply) is int)

@@ -182,3 +182,14 @@ def test_a_drained_queue_keeps_its_protection_through_a_failover(ctl: Any, free_
     ctl("set-config", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru", "--yes")
     Redis(port=port).config_set("maxmemory-protected-databases", "0")
     assert "would evict keys of database 0" in ctl("failover", str(port), status=1)
+
+
+def test_a_move_key_by_key_measures_every_field(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port := free_run(2)))
+    source, target = Redis(port=port), Redis(port=port + 1)
+    source.hset("{b}", mapping=dict.fromkeys(range(600), 1) | {"long": bytes(15_000_000)})
+    target.set("{a}", 1)
+    target.config_set("maxmemory", "12mb", "maxmemory-policy", "allkeys-lru")
+    move = f"reshard --from 127.0.0.1:{port} --to 127.0.0.1:{port + 1} --slot 3300 --no-atomic --yes"
+    assert "has no room" in ctl(*move.split(), status=1)
+    assert target.exists("{a}")
