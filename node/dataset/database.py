@@ -36,7 +36,7 @@ Value = Any
 
 Partition = Table
 
-_SIZE_SAMPLES = 16
+_SIZE_SAMPLES = 10_000
 _UNCHECKED_BYTES = 256 * 1024
 
 

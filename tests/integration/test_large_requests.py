@@ -653,3 +653,27 @@ def test_a_moved_collection_of_long_elements_needs_room_only_once(write: str) ->
         _limit(target.pid, 115 * MB)
         cluster.reshard([cluster.slot_of("b")], to=target)
         assert target.call("MEMORY", "USAGE", "{b}") > 64 * MB
+
+
+def test_checks_of_memory_count_uneven_and_small_collections(ready_node) -> None:
+    node = ready_node("--save", "", "--rdbcompression", "no")
+    client, keys = node.connect(), range(1, 4001)
+    client.call("SADD", "uneven", *range(5000), *(b"%d" % number + bytes(MB) for number in range(60)))
+    fill = (
+        "local t = {} for i = 1, 500 do t[i] = KEYS[1] * 500 + i end redis.call('SADD', KEYS[1], unpack(t))"
+    )
+    for key in keys:
+        client.call("EVAL", fill, 1, key)
+    client.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+    client.call("HSET", "h", "t", "word " * 500_000)
+    _limit(node.process.pid, 40 * MB)
+    for request in (
+        *map(str.split, ("DUMP uneven", "COPY uneven k", "ZUNION 1 uneven", "SINTERSTORE k uneven")),
+        ("FT.SEARCH", "i", "word", "HIGHLIGHT"),
+        *(
+            (*head, *keys)
+            for head in (["SUNION"], ["SUNIONSTORE", "k"], ["SUNIONCARD", 4000], ["ZUNION", 4000])
+        ),
+    ):
+        assert _error(client.call(*request)).startswith("OOM"), request[:3]
+    assert client.call("SINTERSTORE", "k", "uneven", 1) == 500

@@ -15,7 +15,6 @@ cdef enum:
     KINDS = 256
     CODES = 256
     NAMES_MAX = 32
-    SAMPLES = 5
 
 cdef const Type* _small[KINDS]  # by kind and type of a record
 cdef Load[CODES] _loaders
@@ -74,10 +73,10 @@ cdef const char* type_name(const char* record) noexcept nogil:
 
 
 cdef size_t big_bytes(const char* record) noexcept nogil:
-    """An estimate of the memory of a big value; 0 for a small one, and for NULL."""
+    """The memory of a big value, which takes a pass over its elements; 0 for a small one, and for NULL."""
     if record == NULL or not is_big(record):
         return 0
-    return big_value(record).type.bytes(big_value(record), SAMPLES)
+    return big_value(record).type.bytes(big_value(record), 0)
 
 
 cdef void notify_stored(const char* record) noexcept nogil:

@@ -505,7 +505,7 @@ cdef int hgetex(Request request) noexcept nogil:
         return 0
     is_over = options.expiries == GIVEN and request.is_over(options.expire_at_ms)
     if found:
-        if not _can_copy_fields(request, &key, options.first, options.first + options.count):
+        if not is_over and not _can_copy_fields(request, &key, options.first, options.first + options.count):
             return 0
         due_ms = next_expiry(key.record)
     _begin(&chosen, options.count)

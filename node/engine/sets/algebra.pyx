@@ -16,7 +16,7 @@ from node.engine.command cimport engine_handler
 from node.engine.core.index cimport Index, add_new, close_index, is_indexed, open_index
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
-from node.engine.core.records cimport is_big
+from node.engine.core.records cimport is_big, value_bytes
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.core.values cimport big_bytes
 from node.engine.sets.common cimport read_set, reply_member, set_head, store_set
@@ -31,6 +31,8 @@ from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE,
 
 
 cdef enum:
+    MEMBER_BYTES = 32  # what building a result takes for a member, beyond its size in a source
+    SEEN_BYTES = 84  # the most that `Seen` takes for a member
     ON_STACK = 8
     BATCH = 16  # members per batch of lookups
     FEW = 4  # up to this many members or lookups, an index does not pay
@@ -361,22 +363,34 @@ cdef int _reply_outcome(Request request, Operation operation) noexcept nogil:
     cdef size_t position = request.out_bytes
     outcome.stores, outcome.replies, outcome.count, outcome.limit = False, True, 0, 0
     request.prefetch_keys(1, 1)
-    if _read_sources(request, &sources, 1, request.argc - 1):
+    if _read_sources(request, &sources, 1, request.argc - 1) and request.has_memory(_seen_bytes(&sources, operation)):
         operation(request, &sources, &outcome)
         request.put_head(position, set_head(request), outcome.count)
     _close(&sources)
     return 0
 
 
+cdef size_t _seen_bytes(const Sources* sources, Operation operation) noexcept nogil:
+    """A union of three or more sets remembers the members of all but the largest."""
+    cdef size_t total = 0, largest = 0
+    cdef int nth
+    for nth in range(sources.count if operation == _unite and sources.count > 2 else 0):
+        total, largest = total + sources.all[nth].size, max(largest, sources.all[nth].size)
+    return SEEN_BYTES * (total - largest)
+
+
 cdef bint _has_memory(Request request, const Sources* sources, Operation operation) noexcept nogil:
     """Whether there is memory for the largest possible result; False if the request is refused."""
-    cdef size_t size = big_bytes(sources.all[0].record)
-    cdef int nth
-    for nth in range(1, sources.count):
-        if operation == _unite:
-            size += big_bytes(sources.all[nth].record)
-        elif operation == _intersect and size:
-            size = min(size, big_bytes(sources.all[nth].record))
+    cdef size_t size = _seen_bytes(sources, operation)
+    cdef int nth, first = 0
+    if operation == _intersect:
+        for nth in range(1, sources.count):
+            if sources.all[nth].size < sources.all[first].size:
+                first = nth
+    for nth in range(first, sources.count if operation == _unite else first + 1):
+        record = sources.all[nth].record
+        if record != NULL:
+            size += value_bytes(record) + big_bytes(record) + MEMBER_BYTES * sources.all[nth].size
     return request.has_memory(size)
 
 
@@ -438,7 +452,7 @@ cdef int _reply_count(Request request, Operation operation) noexcept nogil:
         if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &outcome.limit) or outcome.limit < 0:
             return request.reply_error(b"ERR LIMIT can't be negative")
         arg += 2
-    if _read_sources(request, &sources, 2, <int> count):
+    if _read_sources(request, &sources, 2, <int> count) and request.has_memory(_seen_bytes(&sources, operation)):
         operation(request, &sources, &outcome)
         if outcome.limit:
             outcome.count = min(outcome.count, outcome.limit)

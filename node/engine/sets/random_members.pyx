@@ -15,8 +15,7 @@ from node.engine.core.items cimport read_item, skip_item
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport below
-from node.engine.core.records cimport TIMED, expiry_of, is_big
-from node.engine.core.values cimport big_bytes
+from node.engine.core.records cimport TIMED, big_value, expiry_of, is_big
 from node.engine.request cimport MISSING, FAILED, Key, Request
 from node.engine.rewriting cimport PROPAGATED_COPIES, rewrite_integer, rewrite_text
 from node.engine.sets.common cimport drop_if_empty, find_set, read_set, reply_all, reply_member, set_head
@@ -79,7 +78,9 @@ cdef inline bint _rebuilds(const char* record, int64_t count) noexcept nogil:
 
 cdef size_t _needed_bytes(Request request, const char* record, int64_t count) noexcept nogil:
     """An estimate for the reply, the propagated commands and a rebuilt set."""
-    cdef size_t left = set_length(record) - count, member_bytes = big_bytes(record) // set_length(record)
+    cdef size_t left = set_length(record) - count, member_bytes = 0
+    if is_big(record):
+        member_bytes = big_value(record).type.bytes(big_value(record), count) // set_length(record)
     cdef size_t copies = REPLY_COPIES + (PROPAGATED_COPIES if request.is_followed and left else 0)
     return member_bytes * (copies * count + (2 * left if _rebuilds(record, count) else 0))
 

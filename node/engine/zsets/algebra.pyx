@@ -14,7 +14,7 @@ from node.engine.command cimport engine_handler
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
-from node.engine.core.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
+from node.engine.core.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_bytes, value_of
 from node.engine.request cimport Key, Request
 from node.engine.core.values cimport big_bytes
 from node.engine.sets.value cimport (
@@ -33,6 +33,7 @@ from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE,
 
 
 cdef enum:
+    MEMBER_BYTES = 64  # what building a result takes for a member, beyond its size in a source
     SUM = 0
     MIN = 1
     MAX = 2
@@ -293,13 +294,16 @@ ctypedef BigZset* (*Operation)(Operands* operands) noexcept nogil
 
 cdef bint _has_memory(Request request, const Operands* operands, Operation operation) noexcept nogil:
     """Whether there is memory for the largest possible result; False if the request is refused."""
-    cdef size_t size = big_bytes(operands.sources[0].record)
-    cdef int nth
-    for nth in range(1, operands.count):
-        if operation == _union:
-            size += big_bytes(operands.sources[nth].record)
-        elif operation == _intersection and size:
-            size = min(size, big_bytes(operands.sources[nth].record))
+    cdef size_t size = 0
+    cdef int nth, first = 0
+    if operation == _intersection:
+        for nth in range(1, operands.count):
+            if operands.sources[nth].size < operands.sources[first].size:
+                first = nth
+    for nth in range(first, operands.count if operation == _union else first + 1):
+        record = operands.sources[nth].record
+        if record != NULL:
+            size += value_bytes(record) + big_bytes(record) + MEMBER_BYTES * operands.sources[nth].size
     return request.has_memory(size)
 
 

@@ -7,12 +7,14 @@ from collections.abc import Collection
 from heapq import nlargest
 from operator import itemgetter
 
-from node.base.errors import CommandError
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
+from node.base.free_memory import can_allocate
 from node.search.arguments import Arguments
 from node.search.index.schema import FieldType, Schema
 from node.search.index.tokens import words_in
 
 MARK_BYTES_MAX = 256
+_UNCHECKED_BYTES, _WORDS_GROWTH = 16 << 10, 100  # of a text; its words take up to so many times its size
 _WORD_BYTES = 6  # LEN counts words, but the context is measured in bytes
 
 Words = list[tuple[bytes, int, int]]
@@ -59,6 +61,8 @@ class Highlighter:
             name, text = pairs[at : at + 2]
             marks, cuts = _covers(self._highlighted, schema, name), _covers(self._summarized, schema, name)
             if marks or cuts:
+                if len(text) > _UNCHECKED_BYTES and not can_allocate(_WORDS_GROWTH * len(text)):
+                    raise CommandError(NO_MEMORY_FOR_COMMAND)
                 words = words_in(text)
                 matches = [index for index, (word, _, _) in enumerate(words) if word in terms]
                 marked = [words[index] for index in matches] if marks else []
