@@ -2,7 +2,7 @@
 
 Writes force keys out however slow the reader is. That output goes to a spool, and from there to disk. Only if
 the disk is too slow as well do writes to pending keys wait. If it stalls meanwhile, the snapshot *gives way*:
-it ends, and its creator tries again.
+it ends, and its creator tries again. It also does if memory runs out for what one request makes it preserve.
 
 Beside busy clients, a snapshot gets up to a third of the time. After slow requests it catches up.
 """
@@ -46,7 +46,7 @@ class SnapshotError(Exception):
 
 
 class GaveWayError(SnapshotError):
-    """It ended so that clients need not wait for the disk. Nothing has failed."""
+    """It ended so that clients need not wait for the disk, or for lack of memory. Nothing has failed."""
 
 
 class Trailer(Protocol):
@@ -226,6 +226,8 @@ class Snapshot:
         return self._spool.memory_bytes < self._full_bytes // 2  # the rest is for small writes
 
     def _work(self) -> bool:
+        if not self._keys.has_memory():
+            raise GaveWayError("there is no memory for the old values of the keys that they change")
         has_worked = self._has_room() and self._step()
         self._collect_keys()
         return has_worked

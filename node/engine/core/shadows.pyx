@@ -9,24 +9,30 @@ changes or moves, and it is encoded like any other value.
 A shadow owns a reference to the live value. That keeps the shared parts from being freed or defragmented, and spares a
 value with one owner the search for its shadow.
 
+If memory runs out, a snapshot's shadows are *abandoned*: the live values change and free their parts as if they had none.
+Such a shadow can only be closed, so closing must not read shared parts.
+
 The lock of the value's slot also guards its shadow. Shadows are closed only while no worker runs.
 """
 
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy, memset
 
-from node.base.atomics cimport peek_int64, replace_int64
+from node.base.atomics cimport peek_int64, poke_int64, replace_int64
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport Mutex, lock, pthread_mutex_init, unlock
 from node.engine.core.buffer cimport append, close
 from node.engine.core.lazyfree cimport UNLINKED, because, let_go
 from node.engine.core.memory cimport allocate, allocate_movable, allocated_bytes
 from node.engine.core.records cimport KIND, STRING, changed_record, free_record, new_record, record_bytes, value_bytes, value_of
+from node.engine.core.shadow_tally cimport ShadowTally
 from node.engine.core.table cimport Bucket, bucket_of, find, hash_of, insert, open_table, put_back, record_at, take
 from node.engine.core.values cimport release, shared
 
 cdef enum:
     TYPES_MAX = 8
     FREED_PER_STEP = 1000
+    UNCHECKED_BYTES = 16 << 20  # the shadows of a snapshot keep more only if the machine has the memory
 
 
 cdef struct ShadowType:
@@ -71,7 +77,7 @@ cdef bint can_shadow(const Value* value) noexcept nogil:
 
 
 cdef Shadow* open_shadow(Value* value, int64_t* tally) noexcept nogil:
-    """Only if `can_shadow`."""
+    """Only if `can_shadow`. `tally` is the start of a ShadowTally."""
     cdef const ShadowType* type = _type_of(value)
     cdef const char* key = <const char*> &value
     cdef Shadow* shadow = <Shadow*> memset(allocate(sizeof(Shadow)), 0, sizeof(Shadow))
@@ -141,6 +147,21 @@ cdef void count_kept(Shadow* shadow, int64_t size) noexcept nogil:
     shadow.kept_bytes += size
 
 
+cdef inline bint _is_abandoned(const Shadow* shadow) noexcept nogil:
+    return peek_int64(&(<ShadowTally*> shadow.tally).is_abandoned) != 0
+
+
+cdef bint _can_keep(Shadow* shadow, int64_t size) noexcept nogil:
+    """Whether there is memory for the live value to replace a part of this size. If not, the shadows are abandoned."""
+    cdef ShadowTally* tally = <ShadowTally*> shadow.tally
+    if _is_abandoned(shadow):
+        return False
+    if peek_int64(&tally.kept_bytes) + size <= UNCHECKED_BYTES or can_allocate(size):
+        return True
+    poke_int64(&tally.is_abandoned, True)
+    return False
+
+
 cdef void _keep(Shadow* shadow, Buffer* addresses, void* address, size_t size) noexcept nogil:
     cdef size_t capacity = addresses.capacity
     append(addresses, &address, sizeof(address))
@@ -182,7 +203,7 @@ cdef void share_part(Shadow* shadow, const void* part) noexcept nogil:
 
 cdef bint leave_part(Shadow* shadow, void* part) noexcept nogil:
     """Hands a part of the live value over to the shadow; False if they do not share it."""
-    if _cell_of(shadow, part)[0] == NULL:
+    if _cell_of(shadow, part)[0] == NULL or not _can_keep(shadow, allocated_bytes(part)):
         return False
     _keep_block(shadow, part)
     return True
@@ -203,7 +224,7 @@ cdef void share_buckets(Shadow* shadow, Table* old) noexcept nogil:
 
 cdef void _unshare_bucket(Shadow* shadow, Table* table, uint64_t hashed) noexcept nogil:
     cdef Bucket* bucket = bucket_of(table, hashed)
-    if bucket != bucket_of(shadow.table, hashed):
+    if bucket != bucket_of(shadow.table, hashed) or not _can_keep(shadow, allocated_bytes(bucket)):
         return
     cdef size_t size = sizeof(Bucket) + (bucket.capacity - 1) * sizeof(uint64_t), step = <size_t> 1 << bucket.depth
     cdef size_t index = hashed & (step - 1)
@@ -227,9 +248,9 @@ cdef char* unshare_record(Shadow* shadow, Table* table, const char* key, size_t 
     while depth and bucket_of(table, hashed ^ <uint64_t> 1 << (depth - 1)).depth == depth:  # a removal may join them
         depth -= 1
         _unshare_bucket(shadow, table, hashed ^ <uint64_t> 1 << depth)
-    cdef uint64_t* old = find(shadow.table, key, size, hashed)
+    cdef uint64_t* old = NULL if _is_abandoned(shadow) else find(shadow.table, key, size, hashed)
     cdef char* record = record_at(entry)
-    if old == NULL or record_at(old) != record:
+    if old == NULL or record_at(old) != record or not _can_keep(shadow, record_bytes(record) if needs_value else size):
         return NULL
     _keep(shadow, &shadow.records, record, record_bytes(record))
     put_back(entry, changed_record(record, record[0] & KIND, value_of(record), value_bytes(record) if needs_value else 0))

@@ -14,6 +14,9 @@ A large collection gets a *shadow* instead (shadows.pyx), when the walk or a wri
 longer pending, and the shadow is encoded before the walk goes on. Writes wait for it only while the shadows keep more
 than `shadow_bytes_max`.
 
+A running request cannot wait. If the machine has no memory for what it makes the snapshot preserve, the snapshot is
+*abandoned*: it preserves and encodes nothing more, and its next step cancels it.
+
 The snapshot owns a reference to each table that it has yet to walk, so it is not affected when a database is
 flushed or swapped, or loses a slot. Such *dropped* tables are walked first, to free their memory.
 
@@ -25,14 +28,16 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t
 from libc.string cimport memmove
 
-from node.base.atomics cimport peek_int64
+from node.base.atomics cimport peek_int64, poke_int64
 from node.base.clock cimport now_ns
+from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport Mutex, is_parallel, lock, pthread_mutex_init, unlock
 from node.engine.core.buffer cimport append, close, exempt_buffer
 from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.records cimport (
     KIND, TYPE, big_value, changed_record, free_record, is_big, key_bytes, key_of, record_bytes, share_value, value_bytes, value_of,
 )
+from node.engine.core.shadow_tally cimport ShadowTally
 from node.engine.core.shadows cimport Shadow, can_shadow, close_shadow, open_shadow, shadow_of
 from node.engine.core.table cimport (
     HAS_CHANGED, MARK, WILL_BE_FREED, Bucket, Preserver, bucket_of, find, find_hashed, hash_of, is_pending, record_at,
@@ -47,6 +52,8 @@ from node.engine.strings.compressed cimport is_compressed
 cdef enum:
     FORCED_WORK_MAX = 256 << 10  # that writes may force between two calls of `take`: see `Saving.work`
     OVERFLOW_WORK = 4 << 20  # beyond this, keys are kept instead of encoded
+    UNCHECKED_BYTES = 5 << 20  # writes preserve more between two calls of `take` only if the machine has the memory
+    CHECK_STEP_BYTES = 1 << 20
     CHEAP_BYTES = 1024  # encoding such a record costs little more than the write itself
     KEPT_BYTES = 2 << 20  # of an empty buffer
     SHADOW_BYTES = 32 << 20
@@ -121,10 +128,10 @@ cdef class KeySnapshot:
     cdef OwnedKey _current  # half-written
     cdef Buffer _removed  # of OwnedKey: values whose keys are gone or have changed
     cdef Buffer _shadowed  # of OwnedKey
-    cdef int64_t _shadow_bytes
+    cdef ShadowTally _tally
     cdef bint _shadows_dropped_value
     cdef Buffer _wanted  # of WantedKey
-    cdef size_t _forced_work
+    cdef size_t _forced_work, _preserved_bytes
     cdef bint _is_aside_taken  # some of what follows the current value
     cdef Py_ssize_t _value_end
     cdef bint _is_cancelled, _has_missed_change
@@ -190,7 +197,7 @@ cdef class KeySnapshot:
         return self._is_urgent()
 
     cdef inline bint _is_urgent(self) noexcept nogil:
-        if self._shadow_bytes > self.shadow_bytes_max // 2 or self._shadowed.size > FEW_SHADOWS * sizeof(OwnedKey):
+        if self._tally.kept_bytes > self.shadow_bytes_max // 2 or self._shadowed.size > FEW_SHADOWS * sizeof(OwnedKey):
             return True
         return self._wanted.size != 0 or self._holds_dropped_data()
 
@@ -207,7 +214,7 @@ cdef class KeySnapshot:
     cdef inline bint _holds_dropped_data(self) noexcept nogil:
         if self._current.record != NULL and self._current.table == NULL and self._current.shadow == NULL and not self.is_frozen:
             return True
-        if self._shadows_dropped_value or peek_int64(&self._shadow_bytes) > self._buffered_shadow_bytes_max():
+        if self._shadows_dropped_value or peek_int64(&self._tally.kept_bytes) > self._buffered_shadow_bytes_max():
             return True
         return self._removed.size != 0 or self._next_table < self._dropped_end or self._has_new_dropped
 
@@ -245,7 +252,7 @@ cdef class KeySnapshot:
     @property
     def shadow_bytes(self):
         """The old parts of values that it keeps, as far as maxmemory leaves them out."""
-        return 0 if self._is_cancelled else min(peek_int64(&self._shadow_bytes), self._buffered_shadow_bytes_max())
+        return 0 if self._is_cancelled else min(peek_int64(&self._tally.kept_bytes), self._buffered_shadow_bytes_max())
 
     cdef inline int64_t _buffered_shadow_bytes_max(self) noexcept nogil:
         """The rest counts as dropped data. Only a request that removes much at once, as LTRIM can, gets that far."""
@@ -254,7 +261,28 @@ cdef class KeySnapshot:
     @property
     def is_exact(self):
         """At the end: False if a key was seen to change or disappear without `preserve`."""
-        return self.keys_done == self.key_count and not self._has_missed_change
+        return self.keys_done == self.key_count and not self._has_missed_change and not self._is_abandoned()
+
+    def has_memory(self):
+        """False if it has been abandoned, or is now because what writes have forced out cannot be taken. Ask before a step."""
+        self._check_memory()
+        return not self._is_abandoned()
+
+    cdef inline bint _is_abandoned(self) noexcept nogil:
+        return peek_int64(&self._tally.is_abandoned) != 0
+
+    cdef void _check_memory(self) noexcept nogil:
+        """The output is copied twice on its way to the spool, and what is set aside once more. A buffer grows by half."""
+        cdef size_t needed_bytes = 2 * self._main.out.size + 3 * self._aside.out.size + self._removed.size // 2 + CHECK_STEP_BYTES
+        if self._preserved_bytes >= UNCHECKED_BYTES and not can_allocate(needed_bytes):
+            poke_int64(&self._tally.is_abandoned, True)
+            close(&self._main.out)
+            close(&self._aside.out)
+
+    cdef void _count_preserved(self, size_t size) noexcept nogil:
+        self._preserved_bytes += size
+        if self._preserved_bytes % CHECK_STEP_BYTES < size:
+            self._check_memory()
 
     def tables_replaced(self):
         """Call when a database may have dropped tables."""
@@ -267,6 +295,8 @@ cdef class KeySnapshot:
         """
         cdef int64_t end_ns = now_ns() + <int64_t> (seconds * 1e9)
         cdef size_t end_bytes = self._main.out.size + bytes_max, keys_left = <size_t> keys_max
+        if self._is_abandoned():
+            self._cancel()
         if not self.is_frozen:
             self._position = 0  # entries may have moved within the bucket
         if self._has_new_dropped:
@@ -298,7 +328,7 @@ cdef class KeySnapshot:
         Unless the offset is -1, the keys set aside that earlier calls have returned belong there.
         """
         cdef Py_ssize_t value_end = self._value_end
-        self._value_end, self._forced_work = -1, 0
+        self._value_end, self._forced_work, self._preserved_bytes = -1, 0, 0
         self._is_aside_taken |= self._aside.out.size != 0
         return _take(&self._main.out), value_end, _take(&self._aside.out)
 
@@ -404,14 +434,18 @@ cdef class KeySnapshot:
             self._encoder.select(&to.out, source.index, source.key_count, source.expire_count)
             self._selected, source.key_count, source.expire_count = source, 0, 0
 
-    cdef size_t _write_whole(self, const char* record, Source* source) noexcept nogil:
+    cdef size_t _write_whole(self, const char* record, Source* source, bint is_forced=False) noexcept nogil:
         """Returns the work that it took."""
         cdef Saving* to = &self._main if self._current.record == NULL else &self._aside
         self._select(source, to)
-        cdef size_t start = to.out.size, work = 0
+        cdef size_t start = to.out.size, work = 0, before
         while True:
-            to.work = 0
+            to.work, before = 0, to.out.size
             self._encoder.write(record, to)
+            if is_forced:
+                self._count_preserved(to.out.size - before)
+                if self._is_abandoned():
+                    return work
             work += to.work
             if not to.goes_on:
                 self.keys_done += 1
@@ -428,7 +462,7 @@ cdef class KeySnapshot:
         return max(<Py_ssize_t> self._forced_work, self._excess_bytes()) >= self.overflow_work
 
     cdef inline bint _has_shadow_room(self) noexcept nogil:
-        return peek_int64(&self._shadow_bytes) < self.shadow_bytes_max
+        return peek_int64(&self._tally.kept_bytes) < self.shadow_bytes_max
 
     cdef inline bint _may_shadow(self, const char* record) noexcept nogil:
         if not is_big(record) or not self._has_shadow_room() or not can_shadow(big_value(record)):
@@ -436,7 +470,7 @@ cdef class KeySnapshot:
         return self._overflows() or is_large(record)
 
     cdef OwnedKey _shadow(self, const char* record, Source* source) noexcept nogil:
-        cdef Shadow* shadow = open_shadow(big_value(record), &self._shadow_bytes)
+        cdef Shadow* shadow = open_shadow(big_value(record), &self._tally.kept_bytes)
         cdef Value* old = shared(shadow.old)
         return OwnedKey(changed_record(record, record[0] & (KIND | TYPE), <const char*> &old, sizeof(old)), source, NULL, shadow)
 
@@ -484,23 +518,27 @@ cdef class KeySnapshot:
     cdef void _preserve(self, Table* table, uint64_t* entry, int occasion) noexcept nogil:
         cdef const char* record = record_at(entry)
         cdef OwnedKey removed, shadowed
+        cdef size_t before
         entry[0] ^= MARK
-        if self._is_cancelled:
+        if self._is_cancelled or self._is_abandoned():
             return
         self._has_missed_change |= occasion == HAS_CHANGED
         if self._is_current(record):
             self._current.table = NULL
-            while self._current.record != NULL and occasion != WILL_BE_FREED:
+            while self._current.record != NULL and occasion != WILL_BE_FREED and not self._is_abandoned():
+                before = self._main.out.size
                 self._continue_value()
+                self._count_preserved(self._main.out.size - before)
         elif (occasion == WILL_BE_FREED or not is_big(record)) and (self._overflows() or is_large(record)):
             removed = _own(record, <Source*> table.preserver, NULL)
             append(&self._removed, &removed, sizeof(removed))
+            self._count_preserved(record_bytes(record) + sizeof(removed))
         elif self._may_shadow(record):
             shadowed = self._shadow(record, <Source*> table.preserver)
             append(&self._shadowed, &shadowed, sizeof(shadowed))
             self._forced_work += shadowed.shadow.kept_bytes
         else:
-            self._forced_work += self._write_whole(record, <Source*> table.preserver)
+            self._forced_work += self._write_whole(record, <Source*> table.preserver, True)
 
     cdef inline bint _is_current(self, const char* record) noexcept nogil:
         return self._current.record != NULL and is_big(record) and big_value(record) == big_value(self._current.record)

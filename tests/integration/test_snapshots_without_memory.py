@@ -1,0 +1,56 @@
+"""A snapshot gives way if there is no memory for what one request makes it preserve."""
+
+from __future__ import annotations
+
+import resource
+
+import pytest
+
+from held_snapshots import HELD_US
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+ROOM_BYTES = 50 << 20
+OPTIONS = ("--save", "", "--rdbcompression", "no", "--enable-debug-command", "yes")
+
+
+def _each(count: int, call: str) -> tuple[str | int, ...]:
+    """A script that propagates nothing, since that would need memory too."""
+    start = "redis.set_repl(redis.REPL_NONE) local kb = ('v'):rep(1000)"
+    return "EVAL", f"{start} for i = 1, {count} do redis.call({call}) end", 0
+
+
+CASES = {  # each fills 80 MB, and then changes it
+    "encoded keys": (_each(4000, "'SET', i, kb:rep(20)"), _each(4000, "'SETRANGE', i, 0, 'x'")),
+    "copied keys": (_each(16_000, "'SET', i, kb:rep(5)"), _each(16_000, "'SETRANGE', i, 0, 'x'")),
+    "one string": (("SETRANGE", "k", 80_000_000, "v"), _each(1, "'SETRANGE', 'k', 0, 'x'")),
+    "one list": (_each(20_000, "'RPUSH', 'k', kb, kb, kb, kb, 'x'"), ("LREM", "k", 0, "x")),
+    "one hash": (_each(80_000, "'HSET', 'k', i, kb"), _each(80_000, "'HSET', 'k', i, kb:upper()")),
+    "one sorted set": (_each(80_000, "'ZADD', 'k', i, i .. kb"), _each(80_000, "'ZADD', 'k', -i, i .. kb")),
+    "one stream": (_each(80_000, "'XADD', 'k', i, 'f', kb"), _each(26_000, "'XDEL', 'k', 3 * i")),
+    "many lists": (_each(80_000, "'RPUSH', i % 800 + 1, kb"), _each(800, "'LTRIM', i, 0, 0")),
+}
+
+
+@pytest.mark.parametrize(("case", "workers"), [*((case, 1) for case in CASES), ("one list", 2)])
+def test_the_request_runs_and_the_save_starts_again(starter, case, workers):
+    fill, change = CASES[case]
+    node = starter.start_ready(*OPTIONS, "--worker-threads", str(workers), "--rdb-key-save-delay", HELD_US)
+    client = node.connect()
+    assert not isinstance(client.call(*fill), Exception)
+    client.call("BGSAVE")
+    pid = node.process.pid
+    with open(f"/proc/{pid}/statm") as statm:
+        size_bytes = int(statm.read().split()[0]) * resource.getpagesize()
+    limits = resource.prlimit(pid, resource.RLIMIT_AS, (size_bytes + ROOM_BYTES, resource.RLIM_INFINITY))
+
+    assert not isinstance(client.call(*change), Exception)
+
+    resource.prlimit(pid, resource.RLIMIT_AS, limits)
+    client.call("CONFIG", "SET", "rdb-key-save-delay", 0)
+    wait_until(lambda: b"rdb_bgsave_in_progress:0" in client.call("INFO", "persistence"))
+    assert b"rdb_last_bgsave_status:ok" in client.call("INFO", "persistence")
+    digest = client.call("DEBUG", "DIGEST")
+    assert not isinstance(client.call("DEBUG", "RELOAD", "NOSAVE"), Exception)
+    assert client.call("DEBUG", "DIGEST") == digest
