@@ -33,6 +33,7 @@ from node.persistence.background import FULL_TIMEOUT_S, PATIENCE_S, PIECE_BYTES,
 from node.resp.encode import command
 
 LINEAGE_FIELD = b"shoal-aof"
+KEY_COUNT_FIELD = b"shoal-keys"  # for `node.replication.data_loss`
 COMPRESSION_FIELD, COMPRESSION_TAG = b"shoal-compressed", b"COMPRESSED:"  # in an RDB file; in an AOF
 
 
@@ -155,6 +156,8 @@ class Snapshots:
         )
         if lineage:
             header += writer.aux(LINEAGE_FIELD, lineage)
+        if is_sync and with_keys:
+            header += writer.aux(KEY_COUNT_FIELD, b"%d" % self.key_count)
         functions = map(writer.function, self.functions() if with_functions else ())
         before, after = (
             [each.saved_records(writer, when, dialect, is_sync) for each in self.aux_data if with_keys]

@@ -454,7 +454,7 @@ class Follower:
             connection=connection,
             read=lambda: self._read(connection),
             give_up=lambda: self._give_up_data(loader),
-            needs_old_data=lambda: self._is_data_loss(loader.keys_loaded, answer),
+            needs_old_data=lambda: self._is_data_loss(loader.keys_expected, answer),
             way=load_mode(self._config, self.held_keys()),
             rehearses=bool(self.stuck),
         )

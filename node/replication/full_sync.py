@@ -9,8 +9,8 @@ repl-diskless-load selects one of four methods:
     disabled       write to disk first; once the file is complete and its checksum right, drop the old data
                    and load the file. Clients get LOADING meanwhile
 
-If the primary may have lost its data (`node.replication.data_loss`), the old data is served until enough keys
-have been loaded beside it to rule that out.
+If the primary may have lost its data (`node.replication.data_loss`), the old data is served until the file's
+key count rules that out. If the file states none, enough keys must have been loaded beside the old data.
 
 With every method but `flushdb`, the old data survives a link that breaks during the transfer, or a primary
 that sends garbage. If the primary's stream could not be followed, its snapshot may be unreadable too; then

@@ -17,6 +17,7 @@ from node.dataset.database import Database
 from node.observe.access import AccessRecorder
 from node.persistence.loading import LoadDelay
 from node.persistence.rdb_loader import Losses, RdbLoader, without_search
+from node.persistence.snapshot import KEY_COUNT_FIELD
 
 SLICE_S = 0.002
 
@@ -79,6 +80,12 @@ class SnapshotLoader:
     @property
     def keys_loaded(self) -> int:
         return self._loader.keys_loaded
+
+    @property
+    def keys_expected(self) -> int:
+        """How many keys the file states that it has, or else how many have been loaded so far."""
+        text = self._loader.aux.get(KEY_COUNT_FIELD, b"")
+        return int(text) if text.isdigit() else self.keys_loaded
 
     @property
     def used_memory_bytes(self) -> int:
