@@ -17,7 +17,6 @@ from ctl.commands.common import json_option, run, seeds_of, target, target_optio
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_OK, CtlError, UsageError
 from ctl.execute.local.cluster import load
-from ctl.pin import Pin
 from ctl.sentinel.commands.common import (
     as_sentinel_options,
     own_options,
@@ -80,7 +79,7 @@ def command(ctx: click.Context, /, args: tuple[str, ...], **options: Any) -> Non
         async with aclosing(interpreter.session) as session:
             await session.start(node=options["node"], db=db, resp3=options["resp3"])
             if not (argv or topology.fails_over):
-                session.router.pool.pin = Pin()
+                await session.router.pool.keep_to(session.router.node_for(None))
             return await _run(interpreter, argv, yes=options["yes"])
 
     ctx.exit(run(work))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import select
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeAlias
 
@@ -19,7 +20,7 @@ from ctl.pin import Answer, Pin, server_ids
 from ctl.shell.plan.attributes import AttributeFilter
 from ctl.shell.plan.table import Argv
 from ctl.snapshot import Address, parse_info
-from node.resp.client import BufferedStream, ConnectionLost, ReplyError, TimedOut, encode_command
+from node.resp.client import BufferedStream, ConnectionLost, LinkError, ReplyError, TimedOut, encode_command
 
 Value: TypeAlias = Any
 """A RESP2 or RESP3 reply, as hiredis returns it. An error is a ReplyError."""
@@ -181,8 +182,24 @@ class Pool:
             if not error.permits(command):
                 raise
         if self.pin and not connection.is_identified:
-            await _require_pinned(connection, self.pin)
+            await self._require_pinned(connection, self.pin)
         return connection
+
+    async def keep_to(self, server: Address) -> None:
+        """Pins the server that answers now. If none does, the first command reports that."""
+        self.pin = Pin()
+        with suppress(LinkError, ReplyError):
+            await self.get(server)
+
+    async def _require_pinned(self, connection: Connection, pin: Pin) -> None:
+        [reply] = await connection.call(("INFO",))
+        if isinstance(reply, bytes):
+            info = parse_info(reply.decode(errors="replace"))
+            if not pin.accepts([Answer(server_ids(info))]):
+                raise OtherServerError(not_run(f"{connection.node} has restarted, or is another server").text)
+            if info.get("cluster_enabled") == "1":  # before the login, it looked like a single server
+                self.pin = None
+        connection.is_identified = not (isinstance(reply, ReplyError) and reply.code == "NOAUTH")
 
     async def connect(self, node: Address) -> Connection:
         """Like `get`, but the connection is new, and the caller must close it."""
@@ -232,12 +249,3 @@ def settings_in(name: str, argv: Argv) -> dict[str, Argv]:
         else:
             settings["client|setname"], options = [b"CLIENT", *options[:2]], options[2:]
     return settings
-
-
-async def _require_pinned(connection: Connection, pin: Pin) -> None:
-    [info] = await connection.call(("INFO",))
-    if isinstance(info, bytes) and not pin.accepts(
-        [Answer(server_ids(parse_info(info.decode(errors="replace"))))]
-    ):
-        raise OtherServerError(not_run(f"{connection.node} has restarted, or is another server").text)
-    connection.is_identified = not (isinstance(info, ReplyError) and info.code == "NOAUTH")

@@ -178,3 +178,19 @@ def test_a_session_at_a_proxy_port_keeps_to_its_cluster(piped, free_port):
         await_port()
         assert session("FLUSHALL") == ["-UNREACHABLE"]
         assert other.primaries[0].call("DBSIZE") == 1
+
+
+def test_the_first_command_goes_to_no_other_server(terminal):
+    with Node() as node:
+        session = terminal(node.url)
+        node.kill()
+        node.restart()
+        assert "another server" in session.enter("SET k v")
+        assert node.call("DBSIZE") == 0
+
+
+def test_a_script_that_logs_in_reaches_every_shard(shell):
+    with Cluster(shards=2, replicas=0) as cluster:
+        for node in cluster.nodes:
+            node.call("CONFIG", "SET", "requirepass", "secret")
+        assert shell.replies(cluster.nodes[0].address, "AUTH secret; GET a; GET b") == ["OK", None, None]
