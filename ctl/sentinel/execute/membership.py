@@ -105,7 +105,7 @@ async def take_in(
     fleet = party.sentinels if is_sentinel else party.servers
     if not is_sentinel:
         require_unused(snapshot, address, await _info(fleet, address))
-    for doubt in await require_no_strangers(fleet, snapshot, address):
+    for doubt in await require_no_strangers(fleet, snapshot, address, is_sentinel=is_sentinel):
         on_event(Note(doubt))
     if is_sentinel:
         commands = _watch_commands(watching, party.watch.server_credentials)

@@ -19,7 +19,7 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.inspection import parse_config
 from ctl.sentinel.execute.gather import ask_sentinel
-from ctl.sentinel.snapshot import SentinelSnapshot, peer_address
+from ctl.sentinel.snapshot import SentinelSnapshot, address_of, peer_address
 from ctl.snapshot import Address
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
@@ -31,7 +31,9 @@ _introductions_in = re.compile(rb"sentinel-(\w{8})-cmd\r").findall
 _sentinels_in = re.compile(r" addr=(\S+):\d+ .* name=sentinel-(\w{8})-cmd ").findall
 
 
-async def require_no_strangers(fleet: Fleet, snapshot: SentinelSnapshot, address: Address) -> list[str]:
+async def require_no_strangers(
+    fleet: Fleet, snapshot: SentinelSnapshot, address: Address, *, is_sentinel: bool
+) -> list[str]:
     """Raises CtlError if there are any. Returns a sentence if it cannot tell."""
     uptime_s = int((await read_info(fleet, address)).get("uptime_in_seconds", FOUND_AFTER_S))
     await trio.sleep(max(0, FOUND_AFTER_S - uptime_s))
@@ -41,7 +43,15 @@ async def require_no_strangers(fleet: Fleet, snapshot: SentinelSnapshot, address
     known = _own_ids(snapshot) | {each[:8] for each in await _harmless_peers(fleet, address, snapshot.name)}
     found = _sentinels_in(clients.reply.decode(errors="replace"))
     if strangers := sorted({f"{each} on {host}" for host, each in found if each not in known}):
-        raise _known_elsewhere(address, strangers, "Stop it, and run")
+        first = f"Send it `SENTINEL REMOVE {snapshot.name}`, stop" if is_sentinel else "Stop"
+        raise _known_elsewhere(address, strangers, f"{first} it, and run")
+    is_ours = any(address_of(each) == address for view in snapshot.sentinels for each in view.instances())
+    if found and not (is_sentinel or is_ours):
+        raise CtlError(
+            f"the sentinels still know {address} under another name than {snapshot.name}",
+            f"One primary could get the other's data. Stop it, and run `ctl sentinel remove {address}` "
+            "with that --name first.",
+        )
     return []
 
 

@@ -14,6 +14,7 @@ from ctl.execute.fleet import Credentials
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from programs import program
+from shoal.testing import Node
 from waiting import wait_until
 from watching import DOWN_AFTER_MS, NAME, kill_primary, primary_client, problems
 
@@ -328,3 +329,13 @@ def test_no_local_node_takes_a_port_that_other_sentinels_know(
         assert "another deployment" in watched("add", "--yes", status=1)
     finally:
         other("destroy", "--yes")
+
+
+def test_no_server_joins_that_is_watched_under_another_name(
+    watched: Any, free_run: Callable[[int], int]
+) -> None:
+    made = watched.json("create", *ports_of(free_run), "--replicas=0", "--quorum=1", "--sentinels=1")
+    with Node() as node, Redis(*addresses(made, "sentinels")[0]) as client:
+        client.sentinel_monitor("other", "127.0.0.1", node.port, 1)
+        wait_until(lambda: b"-cmd " in node.call("CLIENT", "LIST"), "the sentinel has connected")
+        assert "another name" in watched("add", node.address, "--yes", status=1)
