@@ -148,9 +148,10 @@ def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool =
 
     A node that `has_moved` to another directory must have all keys without a TTL.
     """
+    expired = sum(int(view.info.get(name, 0)) for name in ("rdb_last_load_keys_expired", "expired_keys"))
     for kept, before, keys, needs_all in (
         (lasting_keys(view.info), lasting_keys(former), "keys without a TTL", has_moved),
-        (view.key_count, _expected_keys(view.info, former), "keys", False),
+        (view.key_count, _expected_keys(view.info, former) - expired, "keys", False),
     ):
         if kept < (before if needs_all else before // 2):
             return f"{kept:,} of its {before:,} {keys}"

@@ -98,3 +98,10 @@ def test_a_command_that_loses_the_data_file_stops_the_upgrade(ctl: Any, upgrade:
 def test_lost_keys_with_a_long_ttl_stop_the_upgrade(ctl: Any, upgrade: Upgrade, port: int) -> None:
     send(port, *(f"SET {key} kept EX 86400" for key in "abcdefgh"))
     assert "may lack data" in upgrade(f"$(rm {ctl.directory}/{port}/dump.rdb)")
+
+
+def test_keys_that_expire_after_the_restart_are_not_missed(upgrade: Upgrade, port: int) -> None:
+    send(port, *(f"SET {number} x EX 86400" for number in range(10)))
+    cli = f"{program('redis-cli')} -p {port}"
+    expire = f"while {cli} GET $key | grep .; do {cli} PEXPIRE $key 20 LT; done"
+    upgrade("", f"for key in $(seq 0 9); do {expire}; done", status=0)
