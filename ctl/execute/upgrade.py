@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import NoReturn
 
 import trio
@@ -37,7 +38,9 @@ from ctl.execute.local.node_files import (
     DATA_NAMES,
     DataFiles,
     data_files,
+    keep_copy,
     loaded_file,
+    loaded_path,
     read_directives,
     require_loaded,
     save_data,
@@ -176,7 +179,20 @@ class _NodeUpgrade:
             local.update(cluster, lambda now: now.seen(servers_of(after)))
         self._context.former[self._step.node] = member.server or self._step.before
         if only_copy and (restarted := after.member(member.node_id)) and (view := restarted.view):
-            require_same_data(view, only_copy, await data_settings(context.fleet, view.address), "resume")
+            await self._require_local_data(view, only_copy)
+
+    async def _require_local_data(self, view: NodeView, former: FormerSettings) -> None:
+        """Keeps the snapshot if keys are missing, since `resume` and `rollback` would save over it."""
+        settings = await data_settings(self._context.fleet, view.address)
+        try:
+            require_same_data(view, former, settings, "resume")
+        except CtlError:
+            cluster, node = self._local()
+            with suppress(CtlError):  # the missing keys matter more
+                kind, path = loaded_path(cluster.conf_path(node))
+                if kind == "snapshot" and path.exists():
+                    self._context.note(f"The snapshot of {self._name} is kept as {keep_copy(path)}.")
+            raise
 
     def _has_it(self, member: Member) -> bool:
         """Whether an interrupted run has already upgraded this node.

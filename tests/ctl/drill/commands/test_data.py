@@ -102,3 +102,16 @@ def test_a_victim_that_receives_slots_after_its_save_is_spared(
 
     monkeypatch.setattr(DrillRunner, "_warm_up", move)
     assert "is receiving slots" in drill(*KILL, str(port + 1), status=1)
+
+
+def test_a_rollback_leaves_the_snapshot_with_the_evicted_keys(
+    ctl: Any, create: Create, redis_server_path: str
+) -> None:
+    port = create(1, 0, "--server", redis_server_path)
+    send(port, "SETRANGE large 10000000 x")
+    with (ctl.directory / str(port) / "node.conf").open("a") as conf:
+        conf.write("maxmemory 8mb\nmaxmemory-policy allkeys-lru\n")
+    ctl("upgrade", "--allow-outage", "--yes", status=1)
+    ctl("rollback", "--yes")
+    [kept] = ctl.directory.glob("*/kept-*")
+    assert b"large" in kept.read_bytes()
