@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -74,11 +75,13 @@ def rotate(
     """Implements the verb for both clusters and sentinels. `pair` is a certificate and its key. If
     `sentinels` is False, only the servers change. Raises CtlError.
     """
-    local = opts.where.local
+    local, is_given = opts.where.local, bool(both)
     if local is not None:
         pair = str(Path(pair[0]).absolute()), str(Path(pair[1]).absolute())
         authority = authority and str(Path(authority).absolute())
-        both = str(Path(both).absolute() if both else local.directory / AUTHORITIES)
+        # A saved plan has a file of its own, which no later run rewrites.
+        name = f"plan-{secrets.token_hex(4)}-{AUTHORITIES}" if opts.out else AUTHORITIES
+        both = str(Path(both).absolute() if both else local.directory / name)
     elif authority is not None and both is None:
         raise UsageError(
             "--new-cacert needs --both",
@@ -107,5 +110,5 @@ def rotate(
     change, trusted = run(plan)
     if local is not None and authority is not None and not opts.dry_run:
         require_may_begin(change, opts)  # during an unfinished rotation, the nodes trust this file
-        bundle([trusted, authority], Path(both or ""))
+        bundle([trusted, authority], Path(both or ""), overwrite=not is_given)
     propose(opts, change)

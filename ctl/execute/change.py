@@ -194,9 +194,11 @@ async def _with_passwords(fleet: Fleet, snapshot: ClusterSnapshot, step: Step) -
 
 async def _require_planned_settings(fleet: Fleet, snapshot: ClusterSnapshot, change: Change) -> None:
     """A refusal or a rollback restores the values in the plan, so they must still be the nodes'."""
-    for step in change.steps if change.verb == "set-config" else ():
-        if isinstance(step, Configure):
-            for node, now in (await current_settings(fleet, snapshot, list(step.values))).items():
+    servers, seen = snapshot.without_sentinels, set[str]()
+    for step in change.steps if change.verb in ("set-config", "rotate-certificates") else ():
+        if isinstance(step, Configure) and seen.isdisjoint(step.values):
+            seen.update(step.values)
+            for node, now in (await current_settings(fleet, servers, list(step.values))).items():
                 if now != step.before[node]:
                     raise PlanError(
                         f"a setting of {change.roster.name(node)} has changed since the plan was made",

@@ -7,6 +7,7 @@ holding some certificate from the authority does not prove that a peer is that n
 from __future__ import annotations
 
 import os
+import re
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
@@ -105,14 +106,22 @@ def check_certificate(certificate: str, key: str, authorities: str, host: str, *
         ) from None
 
 
-def bundle(authorities: Sequence[str], into: Path) -> None:
+def bundle(authorities: Sequence[str], into: Path, *, overwrite: bool) -> None:
     """Concatenates the authorities' certificates into one file. Raises CtlError."""
     try:
-        into.write_text("\n".join(Path(path).read_text().strip() for path in authorities) + "\n")
+        text = "\n".join(Path(path).read_text().strip() for path in authorities) + "\n"
+        if overwrite or not (into.exists() and into.stat().st_size):
+            into.write_text(text)
+        elif not _certificates_in(text) <= _certificates_in(into.read_text()):
+            raise UsageError(f"{into} lacks the current or the new CA", "Add it there, or name a new file.")
     except (OSError, UnicodeDecodeError) as error:
         raise CtlError(
             f"cannot write the CA certificates to {into}: {error}", "Nothing was changed."
         ) from error
+
+
+def _certificates_in(pem: str) -> set[str]:
+    return set(re.findall("CERTIFICATE-----([^-]+)-----END", "".join(pem.split())))
 
 
 def _look_at(*paths: str | None) -> None:

@@ -668,7 +668,8 @@ def remove(cluster: LocalCluster) -> None:
         for node in cluster.nodes:
             remove_tree(cluster.node_directory(node))
         shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)
-        (cluster.directory / AUTHORITIES).unlink(missing_ok=True)
+        for bundle in (cluster.directory / AUTHORITIES, *cluster.directory.glob(f"plan-*-{AUTHORITIES}")):
+            bundle.unlink(missing_ok=True)
         (cluster.directory / STATE_FILE).unlink(missing_ok=True)
         (cluster.directory / STATE_FILE).with_suffix(".tmp").unlink(missing_ok=True)
         if cluster.made_directory:

@@ -111,6 +111,39 @@ def test_a_refused_rotation_leaves_the_trusted_authorities_alone(
     assert foreign not in (ctl.directory / "authorities.crt").read_text()
 
 
+@pytest.mark.extended
+def test_a_declined_rotation_rewrites_no_bundle_of_a_plan_or_the_operator(
+    ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
+) -> None:
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={free_run(1)}", *files("node"))
+    rotate = (
+        "rotate-certificates",
+        f"--new-cert={certificates}/node.crt",
+        f"--new-key={certificates}/node.key",
+    )
+    foreign, more = (certificates / "foreign.crt").read_text().strip(), tmp_path / "more.crt"
+    more.write_text((certificates / "ca.crt").read_text() + foreign)
+    ctl(*rotate, f"--new-cacert={more}", f"--out={tmp_path}/plan.json")
+    [planned] = ctl.directory.glob("*.crt")
+    for both in ((), (f"--both={more}",)):
+        assert "lacks" not in ctl(*rotate, f"--new-cacert={certificates}/ca.crt", *both, status=2)
+    assert all(foreign in each.read_text() for each in (planned, more))
+    more.write_text(foreign)
+    assert "lacks" in ctl(*rotate, f"--new-cacert={certificates}/ca.crt", f"--both={more}", status=2)
+
+
+@pytest.mark.extended
+def test_a_plan_from_before_a_renewal_is_refused(
+    ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
+) -> None:
+    ctl("create", "--nodes=1", "--replicas=0", f"--base-port={free_run(1)}", *files("node"))
+    (renewed := tmp_path / "new.crt").write_text((certificates / "node.crt").read_text())
+    rotate = ("rotate-certificates", f"--new-cert={renewed}", f"--new-key={certificates}/node.key")
+    ctl(*rotate, f"--new-cacert={certificates}/ca.crt", f"--out={tmp_path}/plan.json")
+    ctl(*rotate, "--yes")
+    assert "has changed since" in ctl("apply", f"{tmp_path}/plan.json", "--yes", status=1)
+
+
 def _renew(link: Path, version: Path) -> None:
     """Points `link` at files of a new authority, as a kubelet updates a Secret."""
     import trustme  # slow to import
