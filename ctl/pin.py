@@ -27,10 +27,10 @@ def server_ids(info: Mapping[str, str]) -> frozenset[str]:
 def is_related(known: Collection[str], members: Iterable[str], owners: Collection[str]) -> bool:
     """Whether these `members` and slot `owners` continue the cluster that had the `known` IDs.
 
-    One common ID is too little, since a removed node may keep its ID and join another cluster.
+    That takes a known owner or half of the IDs, since other tools let a node take its ID to another cluster.
     """
     common = {*members}.intersection(known)
-    return bool(common) and (not owners or not common.isdisjoint(owners) or 2 * len(common) > len(known))
+    return bool(common) and (not owners or not common.isdisjoint(owners) or 2 * len(common) >= len(known))
 
 
 class Answer(NamedTuple):

@@ -30,7 +30,7 @@ from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, rewrite_config, save, shared_users, take_users
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
-from ctl.plan.add_remove import is_needed_there, needs_new_id
+from ctl.plan.add_remove import endangers_former_cluster, is_needed_there, needs_new_id
 from ctl.plan.certificates import AUTHORITY, has_separate_client, is_for_servers_only, verifies_peers
 from ctl.plan.change import (
     Attach,
@@ -208,12 +208,12 @@ async def _join(context: ChangeContext, step: Join) -> None:
         raise CtlError(f"{step.address} does not support named voters", SWITCH_BACK)
     if _is_outside(newcomer, snapshot):
         require_empty([newcomer])
-        if step.node and server_name(newcomer.info).startswith("shoal"):
+        if (step.node or needs_new_id(newcomer)) and server_name(newcomer.info).startswith("shoal"):
             await _drop_definitions(context, newcomer.address)
         if needs_new_id(newcomer) and not step.node:
             await context.fleet.pipeline(newcomer.address, [("CLUSTER", "RESET", "HARD")])
             newcomer = await view_of(context.fleet, step.address.expecting(None))
-        if needs_new_id(newcomer) and newcomer.myself.node_id not in snapshot.identities:
+        if endangers_former_cluster(newcomer) and newcomer.myself.node_id not in snapshot.identities:
             context.note(
                 f"{step.address} keeps its ID from an earlier cluster. All nodes of that one must forget it, "
                 "or they may lose their keys."
@@ -378,8 +378,8 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
 async def _save_receivers(context: ChangeContext, snapshot: ClusterSnapshot, leaver: Member) -> None:
     """The leaver's file may be the only one with the keys that it has given away. Raises CtlError.
 
-    If an earlier change has moved them, any primary may have them. A replica may be an emptied primary,
-    so it counts for those that will have no replica.
+    If an earlier change has moved them, any primary may have them. A replica counts only for primaries
+    that will have no replica: for its own, or for all if the autopilot may just have emptied it.
     """
     seat = context.roster.seat(leaver.node_id)
     if not (seat and leaver.view and may_have_data_file(leaver.view.info)):
@@ -387,6 +387,8 @@ async def _save_receivers(context: ChangeContext, snapshot: ClusterSnapshot, lea
     receivers = [m for m in snapshot.slot_owners if not seat.slots or m.line.slots & seat.slots]
     if seat.primary is not None:
         receivers = [m for m in receivers if {*snapshot.replicas_of(m.node_id)} <= {leaver}]
+        if context.verb == "remove-node":
+            receivers = [m for m in receivers if m.node_id == leaver.line.primary_id]
     for view in (member.view for member in receivers if member.view):
         settings = await readable_settings(context.fleet, view.address, "save")
         if view.info.get("aof_enabled") == "1" or not settings.get("save"):
@@ -396,7 +398,7 @@ async def _save_receivers(context: ChangeContext, snapshot: ClusterSnapshot, lea
             await save_data(context.fleet, view.address)
         except CtlError as error:
             if not isinstance(error.__cause__, ReplyError):
-                raise
+                raise RevertedError(error.text, error.hint, status=error.status) from error
             context.note(f"Moved keys are in no file until the next snapshot: {error.text}.")
 
 

@@ -83,10 +83,13 @@ def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None
 
 
 def needs_new_id(newcomer: NodeView) -> bool:
-    """A soft reset keeps the ID and the epoch. A former cluster of Redis or Valkey that still knows that ID
-    would believe the node's new slots, and delete its own keys in them.
-    """
-    return bool(newcomer.current_epoch) and server_name(newcomer.info).startswith(("redis ", "valkey "))
+    """A soft reset keeps the ID and the epoch. By that ID, ctl would take its next cluster for the former."""
+    return bool(newcomer.current_epoch)
+
+
+def endangers_former_cluster(newcomer: NodeView) -> bool:
+    """Redis or Valkey nodes that still know its ID would believe its new slots, and delete their keys."""
+    return needs_new_id(newcomer) and server_name(newcomer.info).startswith(("redis ", "valkey "))
 
 
 def plan_add(

@@ -214,13 +214,31 @@ def test_a_node_that_joins_another_cluster_takes_no_verb_along(
     assert len(list(folder.glob("*/manifest.json"))) == 2
 
 
-def test_the_key_browser_follows_no_node_into_another_cluster(ctl: Any, create: Any, node: Server) -> None:
-    port = create(2, 1)
+@pytest.mark.parametrize("keeps_id", [False, True])
+def test_the_key_browser_follows_no_node_into_another_cluster(
+    keeps_id: bool, ctl: Any, create: Any, node: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(2 + keeps_id, 1 + keeps_id)
     where = ClusterTarget(tuple(ctl.cluster.addresses), Credentials(), None)
     snapshot = trio.run(look, where)
+    if keeps_id:
+        monkeypatch.setattr("ctl.plan.add_remove.needs_new_id", lambda _: False)  # as other tools add it
+        ctl("voters", "--primaries", "--yes")
+        ctl("stop", str(port + 2))
     ctl("stop", str(port))
     send(port + 1, "CLUSTER RESET SOFT")
     ctl("add-node", str(port + 1), "--replica", "--addr", node.address, "--yes")
     node.call("SET", "a", "theirs")
-    with pytest.raises(CtlError, match="another cluster"):
+    with pytest.raises(CtlError, match="another cluster" if keeps_id else "none of 2 nodes answers"):
         trio.run(KeyRoutes(where.fleet, lambda: snapshot).answer, "read", {"key": "a"})
+
+
+def test_a_series_of_backups_outlasts_its_primary(ctl: Any, create: Any, tmp_path: Path) -> None:
+    port, folder = create(3, 2), tmp_path / "backups"
+    seed, spare = f"--addr=127.0.0.1:{port + 1}", f"127.0.0.1:{port + 2}"
+    ctl("remove-node", spare, seed, "--yes")
+    ctl("backup", str(folder), "--keep-last=1", seed)
+    for line in (f"add-node {spare} --replica", f"failover {spare}", f"remove-node {port}"):
+        ctl(*line.split(), seed, "--yes")
+    ctl("backup", str(folder), "--keep-last=1", seed)
+    assert len(list(folder.glob("*/manifest.json"))) == 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -47,7 +48,8 @@ def test_steps_of_an_addition(clusters: Any) -> None:
     primary = snapshot.member(clusters.node_id("b"))
     [new] = clusters.build(clusters.node("new")).views
     users = UsersToCopy(("alice", "default"), ("alice",), (), ())
-    assert plan_add(snapshot, at, new, primary, users) == (
+    assert Join("", at) in plan_add(snapshot, at, new, primary, users)  # it has an earlier cluster's epoch
+    assert plan_add(snapshot, at, replace(new, cluster_info={}), primary, users) == (
         CopyUsers(at, ("alice", "default"), ("alice",)),
         Join(clusters.node_id("new"), at),
         Attach(clusters.node_id("new"), at, clusters.node_id("b"), None),
