@@ -37,7 +37,7 @@ async def await_aof(
         is_scheduled = info.get("aof_rewrite_scheduled") == "1"
         is_running = info.get("aof_rewrite_in_progress") == "1"
         has_failed = info.get("aof_last_bgrewrite_status") == "err"
-        is_missing = has_failed and info.get("aof_base_size") == "0"
+        is_missing = has_failed and info.get("aof_base_size") == info.get("aof_current_size") == "0"
         if not (is_new or is_missing or (info.get("aof_enabled") == "1" and (is_scheduled or is_running))):
             return
         if is_running or (is_scheduled and "1" in (info.get("rdb_bgsave_in_progress"), info.get("loading"))):
