@@ -32,6 +32,7 @@ from ctl.plan.failover import (
     Mode,
     after_override,
     already_promoted,
+    better_sibling,
     lacking,
     majority_remedy,
     plan_failover,
@@ -106,11 +107,9 @@ def command(
         notes = _compare(where, snapshot, planned, timeout, as_json=as_json)
         require_complete(run(lambda: look(where)), planned.replica.node_id)  # that may have taken minutes
     else:
-        if (
-            not as_json
-            and planned.replica.view
-            and planned.replica.view.record_state in ("active", "missing")
-        ):
+        is_durable = planned.replica.view and planned.replica.view.record_state in ("active", "missing")
+        is_outdated = planned.replica.link_state != "up" and better_sibling(snapshot, planned.replica)
+        if not as_json and (is_durable or is_outdated):
             warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")
         if has_skipped(planned.replica):
             warn(stderr(), f"{lacking(snapshot, planned.replica.node_id)}. Those writes are lost.")

@@ -9,9 +9,12 @@ takeover then replaces the voters too.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import reduce
 from typing import Literal
 
+from ctl.pin import server_ids
 from ctl.plan.capacity import eviction_risk
 from ctl.plan.clocks import require_no_skew
 from ctl.plan.durable import confirmation
@@ -74,7 +77,7 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     if mode != "graceful" and member.is_primary and member.view and member.view.election_wait:
         # It has restarted, and is a candidate like its replicas.
         rivals = [each for each in snapshot.replicas_of(member.node_id) if each.reachable]
-        if max([member, *rivals], key=_data_of) is member:
+        if _most_advanced([member, *rivals]) is member:
             require_majority(snapshot)
             _require_data(member, mode)
             return Failover(member, member, mode)
@@ -234,7 +237,33 @@ def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member:
     able = [replica for replica in snapshot.replicas_of(primary.node_id) if replica.reachable]
     if not able:
         raise NoAnswerError(f"{primary.name} has no replica that answers", "No node can take over.")
-    return max(able, key=_data_of)
+    return _most_advanced(able)
+
+
+def _most_advanced(nodes: Sequence[Member]) -> Member:
+    """The first wins a tie."""
+    return reduce(lambda best, each: each if _is_ahead(each, best) else best, nodes)
+
+
+def _is_ahead(node: Member, other: Member) -> bool:
+    """Offsets count only within one history. Otherwise the later link wins, or else the number of keys."""
+    ours, theirs = node.view, other.view
+    is_linked = "up" in (node.link_state, other.link_state)
+    if ours and theirs and not (is_linked or ours.data_position or theirs.data_position):
+        history = server_ids(ours.info)
+        if history and history.isdisjoint(server_ids(theirs.info)):
+            down_s = [int(view.info.get("master_link_down_since_seconds", -1)) for view in (ours, theirs)]
+            if min(down_s) >= 0 and down_s[0] != down_s[1]:
+                return down_s[0] < down_s[1]
+            return ours.key_count > theirs.key_count
+    return _data_of(node) > _data_of(other)
+
+
+def better_sibling(snapshot: ClusterSnapshot, replica: Member) -> Member | None:
+    """The most advanced reachable replica of the same primary, unless that is this one."""
+    siblings = [each for each in snapshot.replicas_of(replica.line.primary_id or "") if each.reachable]
+    best = _most_advanced([replica, *siblings])
+    return None if best is replica else best
 
 
 def _data_of(node: Member) -> tuple[bool, tuple[int, int]]:
@@ -253,9 +282,8 @@ def possible_loss(snapshot: ClusterSnapshot, replica: Member) -> str:
         return "It is in sync by the last record that it knows, and then has every confirmed write."
     else:
         loss = "It may lack confirmed writes, which are then lost for good."
-    siblings = [each for each in snapshot.replicas_of(replica.line.primary_id or "") if each.reachable]
-    best = max([replica, *siblings], key=_data_of)
-    return loss if best is replica else f"{loss} {best.name} has more data."
+    best = better_sibling(snapshot, replica)
+    return f"{loss} {best.name} has more data." if best else loss
 
 
 def lacks_replicas(failover: Failover, snapshot: ClusterSnapshot) -> bool:

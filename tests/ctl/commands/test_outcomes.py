@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import resource
 import secrets
 import shutil
+import signal
 import subprocess
 from collections.abc import Callable
 from dataclasses import replace
@@ -565,3 +567,36 @@ def test_keys_stay_on_disk_when_the_autopilot_removes_a_shard(
     ctl("autopilot", str(shape), "--once", "--yes")
     [dump] = ctl.directory.glob("*/dump.rdb")
     assert all(value in dump.read_bytes() for value in (b"kept", b"also"))
+
+
+def test_removing_a_replica_saves_no_other_shard(ctl: Any, create: Create) -> None:
+    create(4, 1)
+    first, second = (node.port for node in ctl.cluster.nodes if send(node.port, "INFO")["role"] == "slave")
+    dump = ctl.directory / str(send(first, "INFO")["master_port"]) / "dump.rdb"
+    send(second, "SAVE")
+    ctl("remove-node", str(first), "--yes")
+    dump.unlink(missing_ok=True)
+    ctl("remove-node", str(second), "--yes")
+    assert not dump.exists()
+
+
+def test_a_failed_routine_rewrite_blocks_no_setting(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--server", program("redis-server"), "--node-option=appendonly=yes")
+    pid = send(port, "INFO")["process_id"]
+    send(port, "CONFIG SET rdb-key-save-delay 100000000", "BGREWRITEAOF", "CONFIG SET rdb-key-save-delay 0")
+    os.kill(int(Path(f"/proc/{pid}/task/{pid}/children").read_text()), signal.SIGKILL)
+    wait_until(lambda: send(port, "INFO")["aof_last_bgrewrite_status"] == "err", "the rewrite has failed")
+    ctl("set-config", "timeout", "77", "--yes")
+
+
+def test_a_takeover_prefers_the_replica_with_the_later_aof(ctl: Any, create: Create) -> None:
+    port = create(3, 2, "--node-option=appendonly=yes")
+    wait_until(lambda: send(port + 1, "DBSIZE"), "the replica has the key")
+    ctl("stop", str(port + 1))
+    send(port, "SET later kept", "SET last kept", "WAIT 1 0")
+    ctl("stop")
+    ctl("start", str(port + 1), str(port + 2), "--timeout=1", status=None)
+    wait_until(lambda: send(port + 1, "DBSIZE") and send(port + 2, "DBSIZE"), not_yet=(RedisError,))
+    assert "has more data" in " ".join(ctl("failover", str(port + 1), "--takeover", status=2).split())
+    ctl("failover", str(port), "--takeover", "--yes")
+    assert send(port + 2, "INFO")["role"] == "master"
