@@ -15,7 +15,7 @@ from libc.string cimport memset, strlen
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
 from node.base.parallel cimport enter_node_lock, leave_node_lock
-from node.engine.core.buffer cimport clear, close as close_buffer, exempt_buffer
+from node.engine.core.buffer cimport clear, close as close_buffer
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.core.memory cimport allocate, free
 from node.scripting.lua.api cimport (
@@ -154,8 +154,6 @@ cdef class Bridge:
         """Runs a job and replies. False if memory ran out outside the script: the state is then unusable."""
         cdef bint is_done
         job.out, job.is_counted = <void*> out, False
-        if self.host.text.start == NULL:
-            exempt_buffer(&self.host.text)
         push_kept(self.state, &self.host, PERFORM)
         lua.pushlightuserdata(self.state, job)
         self.host.may_call = True
