@@ -61,6 +61,7 @@ from node.memory.client_eviction import ClientEviction
 from node.memory.compression import Compression
 from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
+from node.memory.list_compression import ListCompression
 from node.memory.keysizes import KeySizes
 from node.modules.service import Modules
 from node.net.accepting import Admission
@@ -512,6 +513,9 @@ class Services:
 
     def _make_eviction(self) -> None:
         self.cron.every_round += [partial(self.compression.hint_in, self.aof.writer), self.compression.tick]
+        lists = ListCompression(self.context, self.loading, self.aof.writer)
+        self.snapshots.aux_data.append(lists)
+        self.cron.every_round.append(lists.hint_in_aof)
         self.cron.every_second.append(dictionaries.sweep)
         self.loading.on_progress.append(self.lazyfree.keep_pace)
         self.loading.on_progress.append(self.compression.follow_loading)

@@ -79,7 +79,7 @@ class LoadProgress:
     def __init__(self, server_state: ServerState) -> None:
         self._server_state = server_state
         self._is_active = partial(server_state.__contains__, StateFlag.LOADING)
-        self._total_bytes = 0
+        self.total_bytes = 0
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
         self._started_s, self._started_unix_s = time.monotonic(), int(time.time())
@@ -88,6 +88,7 @@ class LoadProgress:
         self.on_progress: list[Callable[[], None]] = []
         self.on_stop_serving: list[Callable[[], None]] = []
         self.on_end: list[Callable[[], None]] = []
+        self.on_ready: list[Callable[[], None]] = []
 
     @property
     def active(self) -> bool:
@@ -102,6 +103,8 @@ class LoadProgress:
         """Ends the startup: clients are served from now on."""
         self._starting = False
         self._server_state.set(StateFlag.LOADING, False)
+        for callback in self.on_ready:
+            callback()
 
     def begin(self, total_bytes: int, *, beside: bool = False) -> None:
         """Starts a load. Clients are told to wait, unless the data is loaded `beside` the data being served.
@@ -109,7 +112,7 @@ class LoadProgress:
         `total_bytes` is the size of all files to be read, 0 or less if unknown.
         """
         self.beside = beside
-        self._total_bytes = total_bytes
+        self.total_bytes = total_bytes
         self._loaded_bytes = 0
         self._used_memory_bytes = 0
         self._started_s, self._started_unix_s = time.monotonic(), int(time.time())
@@ -154,10 +157,10 @@ class LoadProgress:
         """The fields of INFO persistence about the load in progress; empty if there is none."""
         if not self._is_active() and not self.beside:
             return
-        loaded, total = self._loaded_bytes, max(self._total_bytes, 1)
+        loaded, total = self._loaded_bytes, max(self.total_bytes, 1)
         left_s = int(self.elapsed_s * (total - loaded) / loaded) if loaded else 1
         yield "loading_start_time", self._started_unix_s
-        yield "loading_total_bytes", self._total_bytes
+        yield "loading_total_bytes", self.total_bytes
         yield "loading_rdb_used_mem", self._used_memory_bytes
         yield "loading_loaded_bytes", loaded
         yield "loading_loaded_perc", f"{100 * loaded / total:.2f}"

@@ -168,6 +168,7 @@ class RdbLoader:
             elif type(item) is Aux and item.name == COMPRESSION_FIELD:
                 for callback in self._on_compression_hint:
                     callback(item.value)
+                self._reader.use_limits(self._databases[0].limits)  # the hint may have changed them
             elif type(item) is Aux:
                 self.aux[item.name] = item.value
             elif type(item) is Function:

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator
 
 import trio
 
+from node.base.garbage_collection import weakly
 from node.context import NodeContext
 from node.dataset.database import Database
 from node.observe.access import AccessRecorder
@@ -49,9 +50,13 @@ class SnapshotLoader:
             relaxed=relaxed,
             losses=losses,
             delay=LoadDelay(context.config),
-            on_compression_hint=context.on_compression_hint,
+            on_compression_hint=[*context.on_compression_hint, weakly(self._follow_limits)],
         )
         self.trust = self._loader.trust
+
+    def _follow_limits(self, _hint: bytes) -> None:
+        for database in self._fresh:
+            database.limits = self._live[0].limits
 
     def _empty_ones(self) -> list[Database]:
         return [database.empty_copy(self._changes, self._policy) for database in self._live]

@@ -396,6 +396,10 @@ class RdbReader:
         """The bytes that were fed but belong to no item yielded so far."""
         return b"".join([self._reader.data[self._reader.pos :], *self._pieces])
 
+    def use_limits(self, limits: Limits) -> None:
+        """Applies to the values that are yet to be read."""
+        self._reader.limits = limits
+
     def trust(self) -> None:
         """Skips the checksum test, because the caller has already verified the checksum."""
         self._check = False

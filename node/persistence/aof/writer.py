@@ -74,7 +74,7 @@ class AofWriter(AofBuffer):
         self._is_replica = is_replica
         self._fsync = "everysec"
         self._may_postpone = False
-        self._hinted: Appender | None = None
+        self._hinted: dict[Callable[[], bytes], Appender] = {}
         self.position_epoch = 0  # of the positions that are being written; 0: none are
         self.last_position: ShardPosition | None = None  # its offset is outdated meanwhile
         # fsync in the thread
@@ -175,9 +175,9 @@ class AofWriter(AofBuffer):
         return self.write_error or self.sync_error
 
     def add_hint(self, annotation: Callable[[], bytes]) -> None:
-        """Writes the annotation, unless the current file has had one."""
-        if self.appender is not None and self.appender is not self._hinted:
-            self._hinted = self.appender
+        """Writes the annotation, unless the current file has had it."""
+        if self.appender is not None and self.appender is not self._hinted.get(annotation):
+            self._hinted[annotation] = self.appender
             self.annotate(annotation())
 
     # Positions: see positions.py
