@@ -52,6 +52,7 @@ class Capacity:
     is_compressing: bool = False
     protected: frozenset[int] = frozenset()  # databases
     is_shoal: bool = False
+    index_bytes: int | None = None  # the part of `used_bytes`; None without search indexes
 
     @classmethod
     def of(cls, address: Address, info: Mapping[str, str]) -> Capacity:
@@ -73,6 +74,7 @@ class Capacity:
             bool(number("compression_running")),
             frozenset(int(name[2:]) for name in info.get("maxmemory_protected_databases", "").split()),
             info.get("server_name") == "shoal",
+            number("mem_indexes") - number("mem_indexes_deferred") if "mem_indexes" in info else None,
         )
 
     def size_on(self, other: Capacity, data_bytes: int) -> int:
@@ -127,6 +129,8 @@ def eviction_risk(replica: Member, primary: Member) -> str:
         room_bytes = max(own.limit_bytes, COPY_GROWTH * theirs.used_bytes + COPY_EXTRA_BYTES)
     else:
         room_bytes = own.limit_bytes
+    if theirs.limit_bytes <= own.limit_bytes and not _evicts_more(own, primary.view):
+        room_bytes += max((own.index_bytes or 0) - (theirs.index_bytes or 0), 0)  # a promotion defers them
     if not own.evicts or not primary.view.key_count or own.used_bytes <= room_bytes:
         return ""
     return (

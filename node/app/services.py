@@ -61,8 +61,8 @@ from node.memory.client_eviction import ClientEviction
 from node.memory.compression import Compression
 from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
-from node.memory.list_compression import ListCompression
 from node.memory.keysizes import KeySizes
+from node.memory.list_compression import ListCompression
 from node.modules.service import Modules
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
@@ -377,6 +377,7 @@ class Services:
         """Replaces the functions and the indexes with those of a file whose keys have been loaded."""
         self.scripting.take(file.functions)
         self.search.take_records(file.search, self.log)
+        self.search.take_sizes(file.aux)
         self.eviction.follow_copy()
 
     def _make_cluster_side(self) -> None:

@@ -34,7 +34,7 @@ from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport UNIT_COPIES
 from node.dispatch.worker_eviction cimport WorkerEviction
 from node.engine.core.buffer cimport KEPT_BYTES, append, close, exempt_buffer
-from node.engine.core.memory cimport begin_read, end_read, is_exempt
+from node.engine.core.memory cimport begin_read, counted_bytes, end_read, is_exempt
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport LARGE_BYTES
 from node.registry.command cimport BLOCKING, CLIENT, DENYOOM, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
@@ -456,7 +456,10 @@ cdef class Dispatcher(CallStack):
             if is_read:
                 begin_read()
             try:
-                self.effects.apply(call, call.client)
+                if call.command.flags & RESTORES and list_len(self.effects.indexers):
+                    _apply_restore(self, call)
+                else:
+                    self.effects.apply(call, call.client)
             finally:
                 if is_read:
                     end_read()
@@ -652,3 +655,18 @@ cdef bytes _unknown(table, list argv):
             break
         shown += b"'%b' " % argument[:128 - len(shown)]
     return b"ERR unknown command '%b', with args beginning with: %b" % (argv[0][:128], shown)
+
+
+cdef enum:
+    MANY_ENTRIES_BYTES = 4096  # fewer fit in the margin that ctl leaves
+
+
+cdef int _apply_restore(Dispatcher dispatcher, Call call) except -1 nogil:
+    """Applies the changes of a RESTORE, and tells eviction what the search indexes took for a long document."""
+    cdef Py_ssize_t before_bytes = counted_bytes()
+    dispatcher.effects.apply(call, call.client)
+    cdef Py_ssize_t size_bytes = counted_bytes() - before_bytes
+    if size_bytes > MANY_ENTRIES_BYTES and dispatcher.checks.state.flags & MAXMEMORY and not (call.from_primary or is_parallel):
+        with gil:
+            dispatcher.checks.deps.eviction.follow_restore(size_bytes)
+    return 0

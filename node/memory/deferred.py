@@ -61,7 +61,7 @@ class DeferredUses:
 
 
 class DeferredEntries:
-    """What search indexes take beyond the limit for keys that were loaded or imported.
+    """What search indexes take beyond the limit for keys that were loaded, imported or restored.
 
     They can need more than on the original node, which may have skipped those keys, shared their words with
     other keys, or taken some of their entries for dead. The allowance leaves out what is written during the
@@ -108,8 +108,15 @@ class DeferredEntries:
         most_bytes = min(error_bytes, live_bytes)
         if self._old_bytes is not None and can_allocate(_SPARE_BYTES):
             most_bytes += max(live_bytes - max(self._old_bytes, 0), 0)
-        self.size_bytes = max(self.size_bytes, min(self.size_bytes + over_bytes, most_bytes))
-        self._granted_bytes = self.size_bytes
+        self._grant(max(self.size_bytes, min(self.size_bytes + over_bytes, most_bytes)))
+
+    def add(self, size_bytes: int) -> None:
+        """Defers entries that no scan has built."""
+        if size_bytes > 0 and can_allocate(_SPARE_BYTES):
+            self._grant(self.size_bytes + size_bytes)
+
+    def _grant(self, size_bytes: int) -> None:
+        self.size_bytes = self._granted_bytes = size_bytes
         self._unexplained_bytes = max(self._granted_bytes - self._entry_bytes(), 0)
 
     def count(self, size_bytes: int) -> int:

@@ -98,7 +98,9 @@ _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees i
 _BATCH_KEYS = 128
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
+_STEMS_GROWTH = 16  # at most, of index entries by their small objects
 _REPACK_GROWTH_BYTES_MIN = 2 << 20
+_NO_REPACKING = StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY
 _WAIT_BYTES = 64 << 10  # of growth, before a node that may not evict asks again
 
 
@@ -116,6 +118,7 @@ class Indexes(IndexProgress, Protocol):
     """The search indexes: see `node.search.service`."""
 
     def dead_bytes(self) -> int: ...
+    def unbuilt_bytes(self) -> int: ...
     def purge_some(self) -> bool: ...
     def dropped_bytes(self) -> int: ...
     def free_dropped(self) -> bool: ...
@@ -174,12 +177,14 @@ class Eviction:
         self._is_new_copy = True
         self._compaction: Iterator[bool] | None = self._compact()
         self._repacking: Iterator[bool] | None = None
+        self._repack_above_bytes = 0  # of `counted_bytes`, on a replica
         context.config.on_change(directives.MAXMEMORY, self._follow_limit)
         context.config.on_change_of(
             (directives.MAXMEMORY_POLICY, directives.MAXMEMORY_PROTECTED_DATABASES, directives.IMPORT_MODE),
             self._follow_policy,
         )
         context.config.on_change(directives.MAXMEMORY_EVICTION_TENACITY, self._follow_tenacity)
+        context.config.on_change_of((directives.IMPORT_MODE,), self.follow_copy)
         replication.on_role_change.append(self.follow_copy)
         if migrations is not None:
             migrations.target.memory = self
@@ -213,9 +218,10 @@ class Eviction:
             self._compression.follow_memory(0, may_evict=True)
 
     def follow_copy(self) -> None:
-        """Call after a load or a change of role."""
+        """Call after a load, an import or a change of role."""
         self._is_new_copy = True
         self._compaction = self._compact()
+        self._repack_above_bytes = 0
         self._end_repacking()
         self.start_afresh()
 
@@ -302,6 +308,17 @@ class Eviction:
         if self._limit_bytes:
             self._entries.begin(self._indexes.live_bytes())
 
+    def follow_restore(self, entry_bytes: int) -> None:
+        """Defers a restored key's index entries if they fill a node that had room.
+
+        The sender cannot foresee their size, but finds the node full before it sends another key.
+        """
+        not_counted_bytes = self.not_counted_bytes()
+        room_bytes = entry_bytes - self._over_bytes(not_counted_bytes) - _MARGIN_BYTES_MAX // 2
+        if self._evicts and self._entries.size_bytes < room_bytes < _STEMS_GROWTH * entry_bytes:
+            self._watch.measure()
+            self._entries.add(self._over_bytes(not_counted_bytes) + _MARGIN_BYTES_MAX)
+
     def is_over_limit(self) -> bool:
         """Measures now whether memory use is above the limit, or slot imports will take it there."""
         if not self._limit_bytes:
@@ -370,6 +387,8 @@ class Eviction:
         self._compression.follow_memory(wanted_bytes, may_evict=self._is_own_data())
         if deferred_bytes and not self._compression.is_repacking and self.is_allowed():
             self._repack_some()
+        if not self._is_own_data():
+            self._repack_replica(over_bytes)
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
             is_full = not self._free(not_counted_bytes)
@@ -385,6 +404,9 @@ class Eviction:
         state, counted = self._server_state, counted_bytes() + incoming_bytes
         if over_bytes <= 0 and self.is_allowed():
             state.is_eviction_due = False
+        if self._entries.is_growing and (unbuilt_bytes := self._unbuilt_bytes()):
+            over_bytes += unbuilt_bytes
+            is_full = over_bytes > 0
         state.set(StateFlag.OUT_OF_MEMORY, is_full)
         state.memory_limit_bytes = counted - over_bytes
         wait_bytes = _PURGE_STEP_BYTES if self._is_purging else _WAIT_BYTES
@@ -414,6 +436,20 @@ class Eviction:
                 f"The search indexes of loaded or imported keys exceed maxmemory by {entries.size_bytes} "
                 "bytes. Raise the limit, or writes will evict more than they add, or be refused."
             )
+
+    def _unbuilt_bytes(self) -> int:
+        """The room that writes must leave for the index entries of loaded keys, unless eviction makes it."""
+        takes_any = self._config[directives.MAXMEMORY_POLICY].startswith("allkeys")
+        protected = self._config[directives.MAXMEMORY_PROTECTED_DATABASES]
+        can_evict = self._evicts and any(
+            each.count if takes_any else len(each.expiries)
+            for each in self._databases
+            if each.index not in protected
+        )
+        if can_evict or not self.is_allowed():
+            return 0
+        self._measure_objects()
+        return self._indexes.unbuilt_bytes()
 
     def _has_room_for_entries(self) -> bool:
         """Queries count here, since their charge may be above their memory."""
@@ -535,6 +571,20 @@ class Eviction:
             self._end_repacking()
         return self._compression.is_repacking
 
+    def _repack_replica(self, over_bytes: int) -> None:
+        """Shrinks a replica above its limit as a promotion would, so that INFO tells whether that evicts."""
+        if self._propagation.depth or any(each in self._server_state for each in _NO_REPACKING):
+            return
+        if over_bytes <= 0:
+            self._repack_above_bytes = min(self._repack_above_bytes, counted_bytes() + self._growth_bytes())
+        elif self._repacking is None and counted_bytes() > self._repack_above_bytes:
+            self._repacking = self._repack()
+        if self._repacking is not None and not self._repack_some():
+            self._repack_above_bytes = counted_bytes() + self._growth_bytes()
+
+    def _growth_bytes(self) -> int:
+        return max(self._limit_bytes // 50, _REPACK_GROWTH_BYTES_MIN)
+
     def _end_repacking(self) -> None:
         self._repacking, self._compression.is_repacking = None, False
 
@@ -543,8 +593,7 @@ class Eviction:
 
         It gives up if memory grows meanwhile.
         """
-        until_bytes = max(self._over_bytes(self.not_counted_bytes()), 0)
-        until_bytes += max(self._limit_bytes // 50, _REPACK_GROWTH_BYTES_MIN)
+        until_bytes = max(self._over_bytes(self.not_counted_bytes()), 0) + self._growth_bytes()
         compresses = self._compression.is_on or self._config[directives.LIST_COMPRESS_DEPTH] > 0
         passes = 2 if templates.usage()[0] else int(compresses)
         walked: list[int] = []
@@ -612,6 +661,12 @@ class Eviction:
             ("maxmemory_protected_databases", " ".join(f"db{number}" for number in sorted(protected))),
             ("maxmemory_unprotected_policy", self._config[directives.MAXMEMORY_POLICY]),
         )
+
+    def info_indexes(self) -> Fields:
+        """Fields of INFO memory, for a node with search indexes."""
+        if not self._limit_bytes:
+            return ()
+        return ("mem_indexes", self._indexes.live_bytes()), ("mem_indexes_deferred", self._entries.size_bytes)
 
     def _harmless_bytes(self) -> int:
         """All memory that evicts nothing."""

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import chain
 
 from gossip.slots import SlotSet
 from node.acl.service import Acl
 from node.acl.uses import Access
 from node.base.errors import CommandError
+from node.base.integers import parse_integer
 from node.base.state import StateFlag
 from node.base.steps import Steps
 from node.base.timers import Timer
@@ -43,6 +45,8 @@ from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names
 _POLLED = 16  # indexes in one tick
+_SIZE_FIELD = b"shoal-index-bytes:"  # in an RDB file, followed by the name
+_STATED_BYTES_MIN = 64 << 10
 _NOT_READABLE = b"NOPERM User does not have the required permissions to query the index"
 
 
@@ -121,8 +125,20 @@ class Search:
         # A member of a cluster may lack Redis's search module, and would not be sent later changes.
         is_for_redis = dialect is RdbDialect.REDIS and not (is_sync and self.exchange is not None)
         if when == BEFORE_KEYS:
-            return records_before_keys(self, writer, is_for_redis)
+            return chain(records_before_keys(self, writer, is_for_redis), self._size_records(writer))
         return records_after_keys(self, writer, is_for_redis, self.config[DIR])
+
+    def _size_records(self, writer: RdbWriter) -> Iterator[bytes]:
+        for name, index in list(self.indexes.items()):
+            size_bytes = 0 if index.is_dropped else max(index.needed_bytes(), index.expected_bytes)
+            yield (
+                writer.aux(_SIZE_FIELD + name, b"%d" % size_bytes) if size_bytes > _STATED_BYTES_MIN else b""
+            )
+
+    def take_sizes(self, fields: Mapping[bytes, bytes]) -> None:
+        """Call after `take_records`, with the file's other fields."""
+        for name, index in self.indexes.items():
+            index.expected_bytes = parse_integer(fields.get(_SIZE_FIELD + name, b"")) or 0
 
     def saved_commands(self) -> Iterator[bytes]:
         if not self.catalog:
@@ -248,6 +264,11 @@ class Search:
 
     def live_bytes(self) -> int:
         return self._memory_bytes() - self.dead_bytes()
+
+    def unbuilt_bytes(self) -> int:
+        """Estimates what the indexes have yet to take for the keys of a file."""
+        waiting = (index for index in self.indexes.values() if index.expected_bytes)
+        return sum(max(index.expected_bytes - index.memory_bytes(), 0) for index in waiting)
 
     def scanned_bytes(self) -> int:
         return Index.scanned_bytes

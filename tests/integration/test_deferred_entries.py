@@ -150,3 +150,48 @@ def test_reads_during_the_scan_evict_nothing(original: Node) -> None:
     assert original.call(*COUNT_ALL) == [COUNT]
     wait_until(lambda: info(original)["mem_not_counted_for_evict"] > LIMIT_BYTES)
     assert original.call("DBSIZE") == COUNT
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
+def test_writes_during_the_scan_leave_room_for_its_entries(policy: str) -> None:
+    with Node() as node, Redis(port=node.port, socket_timeout=60) as client:
+        node.call("EVAL", FILL_WITH_RARE_WORDS, 1, "{b}", 4 * COUNT)
+        node.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        node.call(*COUNT_ALL)
+        client.config_set("maxmemory", "1gb")  # measures the memory
+        client.config_set("maxmemory", info(node)["used_memory"] + 3_000_000, "maxmemory-policy", policy)
+        client.config_rewrite()
+        client.save()
+        node.restart()
+        pipeline = client.pipeline(transaction=False)
+        for key in range(40):
+            pipeline.setrange(key, 499_999, "x")
+        assert 3 <= pipeline.execute(raise_on_error=False).count(500_000) <= 12
+
+
+def test_restores_into_a_full_cache_evict() -> None:
+    with Node(config=CACHE) as node, Redis(port=node.port, socket_timeout=60) as client:
+        node.call("FT.CREATE", "i", "PREFIX", 1, "doc", "SCHEMA", "t", "TEXT")
+        for key in range(150):
+            client.hset("original", "t", " ".join(f"w{key}x{at}" for at in range(2000)))
+            client.restore(f"doc{key}", 0, client.dump("original"))
+        wait_until(lambda: info(node)["used_memory"] < 1.4 * LIMIT_BYTES)
+
+
+@pytest.mark.parametrize("way", ["import-mode", "workers"])
+def test_the_entries_of_a_copied_document_evict_nothing(way: str) -> None:
+    workers = {"worker-threads": 2} if way == "workers" else {}
+    with Node(config=CACHE | workers) as node, Redis(port=node.port, socket_timeout=60) as client:
+        node.call("FT.CREATE", "i", "PREFIX", 1, "doc", "SCHEMA", "t", "TEXT")
+        client.hset("original", "t", " ".join(f"w{at}" for at in range(100_000)))
+        if workers:
+            client.eval(
+                "return redis.call('RESTORE', KEYS[1], 0, ARGV[1])", 1, "doc", client.dump("original")
+            )
+        else:
+            client.config_set("import-mode", "yes")
+            client.copy("original", "doc")
+            client.config_set("import-mode", "no")
+        client.set("new", 1)
+        assert client.dbsize() == 3
+        assert info(node)["mem_indexes_deferred"]

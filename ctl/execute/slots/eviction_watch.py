@@ -21,6 +21,7 @@ from ctl.plan.capacity import (
 from ctl.snapshot import Address, parse_info
 from ctl.text import count
 from node.base.size_limits import Limits
+from node.formats.rdb.foreign import MODULE
 from node.resp.client import LinkError, ReplyError
 
 KEY_BYTES = 100
@@ -69,7 +70,15 @@ def _needed_bytes(command: Arguments, capacity: Capacity, limits: Limits) -> int
 
 def _surely_fit(commands: Sequence[Arguments], capacity: Capacity) -> bool:
     most_bytes = sum(PORTIONS * KEY_BYTES + GROWTH_MAX * _sent_bytes(each) for each in commands)
-    return not capacity.shortage(MARGIN_BYTES + most_bytes)
+    return not capacity.shortage(MARGIN_BYTES + most_bytes) and not any(map(_has_any_size, commands))
+
+
+def _has_any_size(command: Arguments) -> bool:
+    """The payload of a module's type may state a capacity, so its length is no bound."""
+    match command:
+        case ["RESTORE", _, _, bytes(payload), *_]:
+            return payload.startswith(bytes([MODULE]))
+    return False
 
 
 def _count_within(sizes: Iterable[int], most_bytes: float) -> int:
@@ -78,6 +87,9 @@ def _count_within(sizes: Iterable[int], most_bytes: float) -> int:
 
 class EvictionWatch:
     """Asks a node that may evict before each batch, and measures the values that could outgrow its room.
+
+    The entries of search indexes cannot be measured. Long documents therefore go one at a time, and Shoal
+    evicts nothing for the one that fills it.
 
     Every method raises CtlError if a node has evicted keys since it was first asked.
     """
@@ -112,7 +124,8 @@ class EvictionWatch:
         limits = await self._limits_of(node)
         sizes = (_needed_bytes(each, capacity, limits) for each in commands)
         room_bytes = await self._room(capacity, first_bytes := next(sizes), REMEDY)
-        return _count_within(chain([first_bytes], sizes), room_bytes / PORTIONS) or 1
+        portions = PORTIONS if capacity.index_bytes is None else GROWTH_MAX
+        return _count_within(chain([first_bytes], sizes), room_bytes / portions) or 1
 
     async def movable(self, source: Address, target: Address, keys: Sequence[SizedKey]) -> int:
         """Like `portion`, for MIGRATE. The target may index or decompress keys. Raises LinkError."""
@@ -173,7 +186,7 @@ class EvictionWatch:
             return None
         if (evicted := total - self._evicted.setdefault(node, total)) > 0:
             raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
-        return capacity
+        return replace(capacity, used_bytes=capacity.used_bytes + int(info.get("mem_indexes_deferred", 0)))
 
     async def check_last(self) -> None:
         """Raises CtlError if the last batches have cost a node keys."""

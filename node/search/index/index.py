@@ -84,6 +84,7 @@ class Index:
         self._unscanned = SlotSet()
         self._slots_left = 0  # of the scan's current pass
         self.lacks_keys = False  # if not, the scan is only for `_added`
+        self.expected_bytes = 0  # after the scan, as a loaded file has stated
         self._lacks_all = False  # the scan is of all slots, not only of some that have moved
         self._added: set[bytes] = set()  # fields
         self._scan: Steps[None] | None = None
@@ -218,6 +219,10 @@ class Index:
     def memory_bytes(self) -> int:
         sizes = (size for name, size in self.statistics().items() if name.endswith("_bytes"))
         return sum(sizes) + self._forms_bytes()
+
+    def needed_bytes(self) -> int:
+        """Estimates what a copy of the present entries takes."""
+        return self.memory_bytes() - self.indexer.dead_bytes - self.indexer.vacant_bytes
 
     def _forms_bytes(self) -> int:
         return len(self.stems.forms) * _STEM_BYTES + len(self.sounds.words) * _SOUND_BYTES
@@ -381,6 +386,7 @@ class Index:
                     yield from self._update(keys)
             self._slots_left = 0
         self.lacks_keys = self._lacks_all = False
+        self.expected_bytes = 0
         self.indexer.failed_keys = None
         self._added.clear()
         for vectors in list(self.vectors.values()):

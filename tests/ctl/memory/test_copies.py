@@ -1,0 +1,115 @@
+"""ctl evicts nothing for a copy that is larger than it seems, and refuses none that fits."""
+
+from __future__ import annotations
+
+import shutil
+from typing import Any
+
+import pytest
+from redis import Redis
+
+from rare_words import FILL_WITH_RARE_WORDS
+from shoal.testing import Node
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+SKIPPING_INDEX = ("FT.CREATE", "i", "SKIPINITIALSCAN", "SCHEMA", "t", "TEXT")
+
+
+def add_long_documents(client: Redis, tag: str, suffix: str = "") -> None:
+    """Each takes about 300 KB, and its entries take over 2 MB."""
+    for key in range(4):
+        client.hset(f"{{{tag}}}long{key}", "t", " ".join(f"a{key}x{at}{suffix}" for at in range(35_000)))
+
+
+def fill_cache(client: Redis, policy: str = "allkeys-lru") -> None:
+    client.mset({f"{{a}}{number}": bytes(1000) for number in range(3000)})
+    client.config_set("maxmemory", "7mb", "maxmemory-policy", policy)
+
+
+def assert_nothing_evicted(client: Redis) -> None:
+    client.set("{a}0", 1)
+    wait_until(lambda: not client.info()["current_eviction_exceeded_time"])
+    assert client.info()["evicted_keys"] == 0
+
+
+@pytest.mark.parametrize(("suffix", "policy"), [("", "allkeys-lru"), ("ing", "allkeys-random")])
+def test_a_move_evicts_nothing_for_long_documents(ctl: Any, free_run, suffix, policy) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port := free_run(2)))
+    source, target = Redis(port=port, socket_timeout=60), Redis(port=port + 1, socket_timeout=60)
+    add_long_documents(source, "b", suffix)
+    source.execute_command(*SKIPPING_INDEX)
+    fill_cache(target, policy)
+    move = f"reshard --from 127.0.0.1:{port} --to 127.0.0.1:{port + 1} --slot 3300 --no-atomic --yes"
+    assert "has no room" in ctl(*move.split(), status=1)
+    assert "A rollback needs that too" in " ".join(ctl("rollback", "--yes", status=1).split())
+    assert_nothing_evicted(target)
+    target.config_set("maxmemory", "100mb")
+    ctl("rollback", "--yes")
+    assert (source.dbsize(), target.dbsize()) == (4, 3000)
+
+
+@pytest.mark.parametrize("way", ["file", "live", "scan"])
+def test_an_import_evicts_nothing_for_long_documents(ctl: Any, free_run, tmp_path, way) -> None:
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port := free_run(1)))
+    target = Redis(port=port, socket_timeout=60)
+    target.execute_command(*SKIPPING_INDEX)
+    fill_cache(target)
+    with (
+        Node(config={"repl-diskless-sync-delay": 0}) as node,
+        Redis(port=node.port, socket_timeout=60) as source,
+    ):
+        add_long_documents(source, "a")
+        source.save()
+        saved = shutil.copy("{dir}/{dbfilename}".format(**source.config_get("d*")), tmp_path)
+        origin = [saved if way == "file" else f"127.0.0.1:{node.port}", *["--scan"] * (way == "scan")]
+        assert "has no room" in ctl("import", *origin, "--skip-existing", "--yes", status=1)
+    assert_nothing_evicted(target)
+
+
+def test_an_import_measures_values_with_much_spare_capacity(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port := free_run(1)))
+    fill_cache(target := Redis(port=port, socket_timeout=60))
+    with Node(config={"repl-diskless-sync-delay": 0}) as node:
+        for key in range(200):
+            node.call("VADD", key, "VALUES", 2, 1, 1, "e", "M", 2000)
+        assert "has no room" in ctl("import", f"127.0.0.1:{node.port}", "--skip-existing", "--yes", status=1)
+    assert_nothing_evicted(target)
+
+
+def test_a_replica_with_larger_indexes_is_promoted(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
+    primary, replica = Redis(port=port, socket_timeout=60), Redis(port=port + 1, socket_timeout=60)
+    primary.eval(FILL_WITH_RARE_WORDS, 1, "{b}", 6000)
+    primary.execute_command(*SKIPPING_INDEX)
+    ctl("set-config", "maxmemory", "5mb", "maxmemory-policy", "allkeys-lru", "--yes")
+    assert primary.wait(1, 60_000) == 1
+    replica.save()
+    ctl("stop", str(port + 1), "--yes")
+    ctl("start")
+    wait_until(lambda: replica.info()["used_memory"] > 7 << 20)
+    wait_until(lambda: replica.info()["master_link_status"] == "up")
+    ctl("failover", str(port))
+    assert_nothing_evicted(replica)
+
+
+def test_a_replica_whose_lists_have_plain_ends_is_promoted(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
+    ctl("set-config", "list-compress-depth", "1", "--yes")
+    primary, replica = Redis(port=port, socket_timeout=60), Redis(port=port + 1, socket_timeout=60)
+    for key in range(400):
+        primary.rpush(key, *[bytes(1000)] * 30)
+    ctl("failover", str(port))
+    primary.save()
+    ctl("stop", str(port), "--yes")
+    ctl("start")
+    wait_until(lambda: primary.info()["master_link_status"] == "up")
+    ctl("failover", str(port + 1))
+    for each in primary, replica:
+        each.config_set("maxmemory", "18mb", "maxmemory-policy", "allkeys-lru")
+    primary.setrange("filler", 10 << 20, "x")
+    assert primary.wait(1, 60_000) == 1
+    wait_until(lambda: replica.info()["used_memory"] < 18 << 20)
+    ctl("failover", str(port))
+    assert_nothing_evicted(replica)
