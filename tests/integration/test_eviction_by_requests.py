@@ -73,6 +73,19 @@ def test_the_intermediate_result_of_another_worker(client: Redis) -> None:
     assert_a_write_evicts_nothing(client)
 
 
+@pytest.mark.parametrize("encode", ["cjson.encode", "cmsgpack.pack"])
+def test_the_text_that_another_worker_encodes(client: Redis, encode: str) -> None:
+    script = f"{encode}(redis.call('LRANGE', KEYS[1], 0, 19)) for _ = 1, 3e6 do end"
+    with client.client() as reader, ThreadPoolExecutor() as pool:
+        nearly_fill(client)
+        running = pool.submit(lambda: [reader.eval(script, 1, "pages") for _ in range(8)])
+        while not running.done():
+            client.set("other", 1)
+        running.result()
+    assert_a_write_evicts_nothing(client)
+    wait_until(lambda: not client.info()["mem_not_counted_for_evict"], "the text is freed")
+
+
 @pytest.mark.parametrize(
     "requests",
     [

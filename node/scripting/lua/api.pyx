@@ -5,7 +5,12 @@ Lua raises errors with a long jump, and can run out of memory whenever a value i
 creates values must hold no Python object and no memory of its own: text is built in the host's buffer.
 """
 
-from node.engine.core.buffer cimport reserve
+from node.base.free_memory cimport can_allocate
+from node.engine.core.buffer cimport exempt_buffer, reserve
+
+cdef enum:
+    KEPT_TEXT_BYTES = 16 << 10  # the buffer of a longer text is exempt from maxmemory, and is freed when its script ends
+    UNCHECKED_TEXT_BYTES = 1 << 20
 
 
 cdef extern from "<dlfcn.h>" nogil:
@@ -57,8 +62,11 @@ cdef void need_stack(State* state, int slots, const char* what) noexcept nogil:
 
 
 cdef char* grow_text(State* state, Host* host, size_t size) noexcept nogil:
-    if host.text.size + size > host.capacity_bytes:
+    cdef size_t total = host.text.size + size
+    if total > host.capacity_bytes or (total > UNCHECKED_TEXT_BYTES and not can_allocate(total + total // 2)):
         fail_with(state, b"not enough memory")
+    if total > KEPT_TEXT_BYTES:
+        exempt_buffer(&host.text)
     return reserve(&host.text, size + 1)
 
 

@@ -15,9 +15,9 @@ from libc.string cimport memset, strlen
 from node.base.borrowed cimport raise_pending
 from node.base.clock cimport now_ns
 from node.base.parallel cimport enter_node_lock, leave_node_lock
-from node.engine.core.buffer cimport clear, close as close_buffer
+from node.engine.core.buffer cimport close as close_buffer
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.memory cimport allocate, free, is_exempt
 from node.scripting.lua.api cimport (
     ARGV, BIG_NUMBER, COUNT_KILOBYTES, COUNT_REST, DOUBLE, ENVIRONMENT, ERR, ERROR_REPLY, EXPLAIN, GLOBALS, IS_COUNTED, KEYS,
     LIBRARIES, LONG, MAP, OK, PERFORM, REGISTRY, SCRIPTS, SCRIPT_GLOBALS, SET, VERBATIM_STRING, WRAPPED, Hook, Kept, define,
@@ -161,7 +161,8 @@ cdef class Bridge:
         self.host.may_call = False
         if not is_done:
             pop(self.state, 1)
-        clear(&self.host.text)
+        if is_exempt(self.host.text.start):
+            close_buffer(&self.host.text)
         return is_done
 
 
