@@ -2,7 +2,8 @@
 
 Writes force keys out however slow the reader is. That output goes to a spool, and from there to disk. Only if
 the disk is too slow as well do writes to pending keys wait. If it stalls meanwhile, the snapshot *gives way*:
-it ends, and its creator tries again. It also does if memory runs out for what one request makes it preserve.
+it ends, and its creator tries again. It also does if memory runs out for what one request makes it preserve,
+but fails if that keeps happening.
 
 Beside busy clients, a snapshot gets up to a third of the time. After slow requests it catches up.
 """
@@ -91,6 +92,7 @@ class Snapshot:
         keys: KeySnapshot,
         key_delay_us: Callable[[], int],
         patience_s: float,
+        fails_without_memory: bool,
         is_awaited: Callable[[], bool],
         on_progress: Callable[[], None],
         on_close: Callable[[Snapshot], None],
@@ -100,6 +102,7 @@ class Snapshot:
         self._log = context.log
         self._loop = context.loop
         self._patience_s = patience_s
+        self._fails_without_memory = fails_without_memory
         self._is_awaited = is_awaited
         self._head: Iterator[bytes] | None = content.head
         self._tail: Iterator[bytes] | None = content.tail
@@ -121,7 +124,7 @@ class Snapshot:
         self._served = context.stats.commands_processed, context.stats.turns_ns  # at the last pause
         self.started_s = self._delayed_s = time.monotonic()
         self.key_count = keys.key_count
-        self.is_encoded = self.gave_way = False
+        self.is_encoded = self.gave_way = self.lacked_memory = False
         self.peak_bytes = 0
         self.reader_bytes = 0  # what the reader still holds: the last piece, unless it keeps count
 
@@ -227,7 +230,9 @@ class Snapshot:
 
     def _work(self) -> bool:
         if not self._keys.has_memory():
-            raise GaveWayError("there is no memory for the old values of the keys that they change")
+            self.lacked_memory = True
+            error = SnapshotError if self._fails_without_memory else GaveWayError
+            raise error("there is no memory for the old values of the keys that requests change")
         has_worked = self._has_room() and self._step()
         self._collect_keys()
         return has_worked

@@ -109,6 +109,7 @@ class SnapshotSaver:
         self.die = die
         self.last_save_s, self._saved_s = int(time.time()), time.monotonic()
         self.last_ok = True
+        self._stops_writes = False  # if the directives say so
         self.saves = 0
         self.failures = 0  # in a row
         self.scheduled = False
@@ -209,6 +210,7 @@ class SnapshotSaver:
     def _succeeded(self) -> None:
         self.last_save_s, self._saved_s = int(time.time()), time.monotonic()
         self.last_ok = True
+        self._stops_writes = False
         self.failures = 0
         self._update_server_state()
 
@@ -269,7 +271,7 @@ class SnapshotSaver:
             self._log.notice("Background saving will start again")
             self.scheduled = True
         elif failure:
-            self._fail(f"Background saving error: {failure}")
+            self._fail(f"Background saving error: {failure}", stops_writes=not job.snapshot.lacked_memory)
         else:
             self._changes_before = changes
             self._last_peak_bytes = job.snapshot.peak_bytes
@@ -282,8 +284,10 @@ class SnapshotSaver:
         self._last_duration_s = int(time.monotonic() - job.snapshot.started_s)
         self._writer.close_current()
 
-    def _fail(self, text: str) -> None:
+    def _fail(self, text: str, *, stops_writes: bool = True) -> None:
+        """A lack of memory stops no writes: that would refuse deletions too, and end a replica."""
         self._log.warning(text)
+        self._stops_writes |= stops_writes
         self.last_ok = False
         self.failures += 1
         self._reset_changes_seen()
@@ -298,7 +302,7 @@ class SnapshotSaver:
     def _update_server_state(self) -> None:
         config = self._config
         stops = config[directives.STOP_WRITES_ON_BGSAVE_ERROR] and bool(config[directives.SAVE])
-        self._server_state.set(StateFlag.SAVE_FAILED, stops and not self.last_ok)
+        self._server_state.set(StateFlag.SAVE_FAILED, stops and self._stops_writes)
 
     # Time
 

@@ -32,6 +32,7 @@ from node.persistence.aof.key_commands import CommandEncoder
 from node.persistence.background import FULL_TIMEOUT_S, PATIENCE_S, PIECE_BYTES, SLICE_S, Content, Snapshot
 from node.resp.encode import command
 
+RETRIES_WITHOUT_MEMORY = 2
 LINEAGE_FIELD = b"shoal-aof"
 KEY_COUNT_FIELD = b"shoal-keys"  # for `node.replication.data_loss`
 COMPRESSION_FIELD, COMPRESSION_TAG = b"shoal-compressed", b"COMPRESSED:"  # in an RDB file; in an AOF
@@ -90,6 +91,7 @@ class Snapshots:
         self._queue = trio.StrictFIFOLock()
         self._changed = trio.lowlevel.ParkingLot()
         self._patience_s = PATIENCE_S
+        self._ended_without_memory = 0  # since the last complete snapshot
         self.has_waiters: list[Callable[[], bool]] = []  # of each part that holds writes for a snapshot
         self.current: Snapshot | None = None
         self.kind = ""  # what it is for
@@ -210,6 +212,7 @@ class Snapshots:
             keys=self._keys,
             key_delay_us=lambda: self.key_delay_us,
             patience_s=self._patience_s if is_retried else FULL_TIMEOUT_S,
+            fails_without_memory=self._ended_without_memory >= RETRIES_WITHOUT_MEMORY,
             is_awaited=lambda: any(each() for each in self.has_waiters),
             on_progress=self._progressed,
             on_close=self._closed,
@@ -242,10 +245,12 @@ class Snapshots:
             await self._started.pop(0).run()
 
     def _closed(self, snapshot: Snapshot) -> None:
-        if snapshot.gave_way:  # a disk that often stalls must not prevent all snapshots
+        if snapshot.lacked_memory:
+            self._ended_without_memory += 1
+        elif snapshot.gave_way:  # a disk that often stalls must not prevent all snapshots
             self._patience_s = min(2 * self._patience_s, FULL_TIMEOUT_S)
         elif snapshot.is_encoded:
-            self._patience_s = PATIENCE_S
+            self._patience_s, self._ended_without_memory = PATIENCE_S, 0
         self._set_current("", None)
 
     def _set_current(self, kind: str, snapshot: Snapshot | None) -> None:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import resource
-
 import pytest
 
+from address_space import room_of
 from held_snapshots import HELD_US
 from waiting import wait_until
 
@@ -40,17 +39,38 @@ def test_the_request_runs_and_the_save_starts_again(starter, case, workers):
     client = node.connect()
     assert not isinstance(client.call(*fill), Exception)
     client.call("BGSAVE")
-    pid = node.process.pid
-    with open(f"/proc/{pid}/statm") as statm:
-        size_bytes = int(statm.read().split()[0]) * resource.getpagesize()
-    limits = resource.prlimit(pid, resource.RLIMIT_AS, (size_bytes + ROOM_BYTES, resource.RLIM_INFINITY))
+    with room_of(node.process.pid, ROOM_BYTES):
+        assert not isinstance(client.call(*change), Exception)
 
-    assert not isinstance(client.call(*change), Exception)
-
-    resource.prlimit(pid, resource.RLIMIT_AS, limits)
     client.call("CONFIG", "SET", "rdb-key-save-delay", 0)
     wait_until(lambda: b"rdb_bgsave_in_progress:0" in client.call("INFO", "persistence"))
     assert b"rdb_last_bgsave_status:ok" in client.call("INFO", "persistence")
     digest = client.call("DEBUG", "DIGEST")
     assert not isinstance(client.call("DEBUG", "RELOAD", "NOSAVE"), Exception)
     assert client.call("DEBUG", "DIGEST") == digest
+
+
+@pytest.mark.parametrize(
+    ("command", "status"),
+    [("BGSAVE", b"rdb_last_bgsave_status"), ("BGREWRITEAOF", b"aof_last_bgrewrite_status")],
+)
+def test_the_third_attempt_in_a_row_fails_and_writes_go_on(starter, command, status):
+    fill, change = CASES["one string"]
+    node = starter.start_ready(*OPTIONS, "--save", "9999 1", "--rdb-key-save-delay", HELD_US)
+    client = node.connect()
+    client.call(*fill)
+    client.call("SET", "other", 1)
+    client.call(command)
+    for attempt in (1, 2, 3):
+        wait_until(lambda count=attempt: node.logged().count("ing started") == count)
+        assert status + b":ok" in client.call("INFO", "persistence")
+        with room_of(node.process.pid, ROOM_BYTES):
+            assert not isinstance(client.call(*change), Exception)
+    node.wait_for_log("error: there is no memory")
+    assert status + b":err" in client.call("INFO", "persistence")
+    assert b"in_progress:1" not in client.call("INFO", "persistence")
+    assert client.call("DEL", "k") == 1
+
+    client.call("CONFIG", "SET", "rdb-key-save-delay", 0)
+    client.call(command)
+    wait_until(lambda: status + b":ok" in client.call("INFO", "persistence"))

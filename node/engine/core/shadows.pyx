@@ -156,7 +156,8 @@ cdef bint _can_keep(Shadow* shadow, int64_t size) noexcept nogil:
     cdef ShadowTally* tally = <ShadowTally*> shadow.tally
     if _is_abandoned(shadow):
         return False
-    if peek_int64(&tally.kept_bytes) + size <= UNCHECKED_BYTES or can_allocate(size):
+    cdef int64_t total = peek_int64(&tally.kept_bytes) + size
+    if total <= peek_int64(&tally.kept_bytes_max) and (total <= UNCHECKED_BYTES or can_allocate(size)):
         return True
     poke_int64(&tally.is_abandoned, True)
     return False

@@ -25,7 +25,7 @@ The walk runs while the workers are stopped. `preserve` and `must_wait` run in a
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int64_t
+from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memmove
 
 from node.base.atomics cimport peek_int64, poke_int64
@@ -147,6 +147,7 @@ cdef class KeySnapshot:
         self._encoder, self.is_frozen, self._value_end, self.room_bytes = encoder, is_frozen, -1, KEPT_BYTES
         self._main.compresses, self._main.reader, self._main.in_steps = encoder.compresses, encoder.reader, True
         self._aside, self.shadow_bytes_max, self.overflow_work = self._main, SHADOW_BYTES, OVERFLOW_WORK
+        self._tally.kept_bytes_max = INT64_MAX
         self._exempt_output()
         exempt_buffer(&self._tables)
         exempt_buffer(&self._removed)
@@ -262,6 +263,10 @@ cdef class KeySnapshot:
     def is_exact(self):
         """At the end: False if a key was seen to change or disappear without `preserve`."""
         return self.keys_done == self.key_count and not self._has_missed_change and not self._is_abandoned()
+
+    def limit_memory(self, int64_t more_bytes):
+        """For tests: memory runs out when the shadows keep that much more."""
+        self._tally.kept_bytes_max = self._tally.kept_bytes + more_bytes
 
     def has_memory(self):
         """False if it has been abandoned, or is now because what writes have forced out cannot be taken. Ask before a step."""

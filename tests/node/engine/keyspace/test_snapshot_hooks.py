@@ -162,6 +162,30 @@ def test_a_large_collection_changes_between_any_two_steps(
         node.databases[0].check()
 
 
+@pytest.mark.parametrize("key", large_collections.CHANGES)
+@pytest.mark.extended
+def test_an_abandoned_shadow_leaves_the_live_value_intact(node: Node, client: Any, key: str) -> None:
+    """Memory runs out within a command. Under AddressSanitizer, this shows that no freed part is read."""
+    rng, abandoned = random.Random(key), 0
+    for room_bytes in (0, 0, 0, 2000, 10_000, 20_000, 50_000):
+        client.feed(packed(large_collections.created(key)))
+        snapshot = Stepped(node, as_commands=rng.random() < 0.3)
+        snapshot.step()
+        snapshot.keys.limit_memory(room_bytes)
+        for _ in range(8):
+            client.feed(packed(large_collections.changed(rng, key)))
+            node.lazyfree.work(60)
+        abandoned += not snapshot.keys.has_memory()
+        while snapshot.keys.goes_on:
+            snapshot.step(60, -1)
+        assert snapshot.keys.is_exact == snapshot.keys.has_memory()
+        following = Stepped(node)
+        node.lazyfree.work(60)
+        assert not following.differences()
+        node.databases[0].check()
+    assert abandoned
+
+
 @pytest.mark.parametrize("first_left", [63, 64, 65])
 def test_pending_entries_join_a_shared_chunk(node: Node, client: Any, first_left: int) -> None:
     """A chunk has 256 entries, and joins a small successor when it falls below 64."""
