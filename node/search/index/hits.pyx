@@ -1,12 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """A batch of matches: documents with a score each, sorted by their numbers.
 
-The score may also be a frequency, a position, a distance or a field's value. Methods that change the list return it.
+The score may also be a frequency, a distance or a field's value. Methods that change the list return it.
 """
 
 cimport cython
 from libc.math cimport INFINITY, NAN
-from libc.stdlib cimport qsort
 from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.memory cimport allocate, free
@@ -16,11 +15,6 @@ cdef enum:
     DIGITS = 256
     MERGED_RUNS_MAX = 4
     SKIPPED_MIN = 8  # a list that is so many times longer is searched instead of read
-
-
-cdef struct Run:  # the positions of one word in one document
-    Hit* at
-    Hit* end
 
 
 @cython.final
@@ -140,25 +134,6 @@ cdef class Hits:
             add_hit(hits, self.items[at].doc, values.items[found].score if is_shared else NAN)
         return hits
 
-    def near(self, list words not None, double slop, bint in_order):
-        """Keeps the documents in which at most `slop` other words are between these, given by their positions."""
-        cdef size_t count = len(words), at, word, kept = 0
-        cdef Run* runs = <Run*> allocate(count * sizeof(Run))
-        cdef Hits positions
-        for word in range(count):
-            runs[word].end = (<Hits> words[word]).items
-        for at in range(self.count):
-            for word in range(count):
-                positions = <Hits> words[word]
-                if not _find_run(&runs[word], positions, self.items[at].doc):
-                    break
-            else:
-                self.items[kept] = self.items[at]
-                kept += _are_in_order(runs, count, slop) if in_order else _are_near(runs, count, slop)
-        self.count = kept
-        free(runs)
-        return self
-
 
 def hits_of(list docs not None, double score):
     cdef Hits hits = Hits()
@@ -218,55 +193,3 @@ cdef void _radix_sort(Hits hits) noexcept:
         items, other, shift = other, items, shift + DIGIT_BITS
     free(other)
     hits.items, hits.capacity = items, count
-
-
-# Positions
-
-
-cdef int _compare_scores(const void* one, const void* other) noexcept nogil:
-    cdef double first = (<const Hit*> one).score, second = (<const Hit*> other).score
-    return (first > second) - (first < second)
-
-
-cdef bint _find_run(Run* run, Hits positions, uint32_t doc) noexcept:
-    """Continues after the previous run, and sorts the new one."""
-    cdef bint is_sorted = True
-    if not positions.count:
-        return False
-    run.at = run.end = positions.items + seek_hit(positions, run.end - positions.items, doc)
-    while run.end < positions.items + positions.count and run.end.doc == doc:
-        is_sorted &= run.end == run.at or (run.end - 1).score <= run.end.score
-        run.end += 1
-    if not is_sorted:
-        qsort(run.at, run.end - run.at, sizeof(Hit), _compare_scores)
-    return run.at < run.end
-
-
-cdef bint _are_in_order(Run* runs, size_t count, double slop) noexcept:
-    cdef size_t word
-    while runs[0].at < runs[0].end:
-        for word in range(1, count):
-            while runs[word].at.score <= runs[word - 1].at.score:
-                runs[word].at += 1
-                if runs[word].at == runs[word].end:
-                    return False
-        if runs[count - 1].at.score - runs[0].at.score - (count - 1) <= slop:
-            return True
-        runs[0].at += 1
-    return False
-
-
-cdef bint _are_near(Run* runs, size_t count, double slop) noexcept:
-    cdef size_t word
-    cdef Run* first
-    cdef double last
-    while True:
-        first, last = runs, runs.at.score
-        for word in range(1, count):
-            first = &runs[word] if runs[word].at.score < first.at.score else first
-            last = max(last, runs[word].at.score)
-        if last - first.at.score - (count - 1) <= slop:
-            return True
-        first.at += 1
-        if first.at == first.end:
-            return False

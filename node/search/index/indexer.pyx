@@ -2,7 +2,8 @@
 """Brings the entries of one key up to date, whatever has happened to it.
 
 First all values are read and checked. If one is invalid, the key is not indexed at all. If their fingerprint is
-that of the key's document, as after a write to another field, nothing more is done.
+that of the key's document, as after a write to another field, nothing more is done. The memory that a long
+value's entries take is not known beforehand. If it runs out, the new document is removed, and the key counts as invalid.
 
 A changed or deleted key leaves a dead document. `dead_bytes` estimates what a purge would free, from the share of such
 documents in the size of all values. No purge shrinks the arrays by document number: what a copy would not need of
@@ -33,6 +34,7 @@ from node.engine.zsets.geohash cimport Location, cell_of, is_location
 from node.search.index.documents cimport NO_DOC, Document, Documents
 from node.search.index.numbers cimport Numbers
 from node.search.index.reading cimport Found, Source, found_in
+from node.search.index.room cimport UNCHECKED_BYTES, need_room
 from node.search.index.sort_keys cimport SortKeys
 from node.search.index.terms cimport POSITION_BITS, Postings, Terms
 from node.search.index.tokens cimport fold_in_place, next_word
@@ -48,6 +50,8 @@ cdef enum:
     VALUE_GAP = 100  # positions between two texts of one field
     STEP_NS = 1000000
     BULK_BYTES = 16  # of values, in a unit of `Document.bulk`
+    ENTRY_BYTES = 128  # about what an entry takes if its term is new
+    SHAPE_COPIES = 40  # of its text, while a shape is parsed
     NUMBER_BYTES = 32  # text of this size takes about as much memory as a number
 
 cdef dict _KINDS = {"TEXT": TEXT, "TAG": TAG, "NUMERIC": NUMERIC, "GEO": GEO, "GEOSHAPE": GEOSHAPE, "VECTOR": VECTOR}
@@ -131,6 +135,8 @@ cdef class Column:
         cdef double number
         if found.kind == IS_NULL:
             return 0
+        if self.values.size + sizeof(Span) >= self.values.capacity:
+            need_room(self.values.size)
         if self.kind == VECTOR and (found.kind == IS_ARRAY or not is_json):
             return self._read_vector(found)
         if found.kind == IS_BOOLEAN and self.kind == TAG:
@@ -141,6 +147,7 @@ cdef class Column:
             number = _cell_in(found.text)
         elif self.kind != NUMERIC:
             if self.kind == GEOSHAPE:
+                need_room(SHAPE_COPIES * found.text.size)
                 self.store(found.text.start[:found.text.size])
             append(&self.values, &found.text, sizeof(Span))
             return 0
@@ -238,6 +245,7 @@ cdef class Indexer:
     cdef bint _is_json
     cdef float _score
     cdef int _language
+    cdef size_t _unchecked_bytes  # of the new document
     cdef Buffer _word
     cdef Buffer _queue  # keys, each followed by its size
 
@@ -323,6 +331,7 @@ cdef class Indexer:
         cdef float score = self._score
         cdef int language = self._language
         cdef size_t value_bytes = size
+        cdef bint is_complete
         cdef Column column
         if record == NULL or not (is_document(record) if self._is_json else is_hash(record)):
             return self._remove(key, hashed, old)
@@ -339,14 +348,14 @@ cdef class Indexer:
                 documents.remove(old, hashed)
             doc = documents.add(key, size, hashed)
             documents.all[doc].fingerprint, documents.all[doc].score = fingerprint, score
+            is_complete = self._add_columns(key, record, old, doc, language)
             for column in self.columns:
-                self._add(column, key, old, doc, language)
                 value_bytes += column.value_bytes()
-                if column.sort_keys is not None:
-                    column.sort_keys.add(doc, column.source.text(record, peek_int64(&self._clock.now_ms), False))
             documents.tally(doc, 1)
             documents.all[doc].bulk = min(1 + value_bytes // BULK_BYTES, <size_t> UINT16_MAX)
             documents.bulk += documents.all[doc].bulk
+            if not is_complete:
+                return self._remove(key, hashed, doc)
             self._measure()
         documents.all[doc].expire_at_ms = expiry_of(record) if record[0] & TIMED else INT64_MAX
         documents.has_expiries |= record[0] & TIMED != 0
@@ -366,12 +375,14 @@ cdef class Indexer:
             for column in self.columns:
                 column.read(record, now_ms)
         except CommandError as invalid:
-            name = b"" if column is None else column.name
-            self.failures[name] = self.failures.pop(name, (0,))[0] + 1, invalid.text, key
-            if self.failed_keys is not None:
-                self.failed_keys.add(key)
+            self._count_failure(key, b"" if column is None else column.name, invalid.text)
             return False
         return True
+
+    cdef _count_failure(self, bytes key, bytes name, reason):
+        self.failures[name] = self.failures.pop(name, (0,))[0] + 1, reason, key
+        if self.failed_keys is not None:
+            self.failed_keys.add(key)
 
     cdef int _watch_fields(self, bytes key, const char* record) except -1:
         """A replica keeps expired fields until its primary removes them, so the next one may not be the first."""
@@ -397,6 +408,30 @@ cdef class Indexer:
                     (<Vectors> column.store).put(old, NO_DOC, key, NULL, 0)
             self._measure()
 
+    cdef bint _add_columns(self, bytes key, const char* record, uint32_t old, uint32_t doc, int language) except -1:
+        """False if memory ran out. Even then each column gets the document, so that it can be removed like any other."""
+        cdef Column column
+        cdef bint is_complete = True
+        self._unchecked_bytes = 0
+        for column in self.columns:
+            try:
+                self._add(column, key, old, doc, language)
+                if column.sort_keys is not None:
+                    column.sort_keys.add(doc, column.source.text(record, peek_int64(&self._clock.now_ms), False))
+            except CommandError as failed:
+                if is_complete:
+                    self._count_failure(key, column.name, failed.text)
+                is_complete = False
+            clear(&self._word)
+        return is_complete
+
+    cdef inline int _expect_entry(self, size_t term_bytes) except -1:
+        self._unchecked_bytes += ENTRY_BYTES + term_bytes
+        if self._unchecked_bytes > UNCHECKED_BYTES:
+            need_room(self._unchecked_bytes)
+            self._unchecked_bytes = 0
+        return 0
+
     cdef int _add(self, Column column, bytes key, uint32_t old, uint32_t doc, int language) except -1:
         cdef size_t at
         cdef const Span* texts = <const Span*> column.values.start
@@ -412,6 +447,7 @@ cdef class Indexer:
         elif column.kind in (NUMERIC, GEO):
             (<Numbers> column.store).begin(doc, not column.is_missing and not column.values.size)
             for at in range(column.values.size // sizeof(double)):
+                self._expect_entry(0)
                 (<Numbers> column.store).add(doc, at, (<const double*> column.values.start)[at])
         elif column.is_indexed and column.kind != GEOSHAPE:
             for at in range(column.values.size // sizeof(Span)):
@@ -419,7 +455,6 @@ cdef class Indexer:
                     position = self._add_words(column, texts[at], doc, position, language) + VALUE_GAP
                 else:
                     self._add_tags(column, texts[at], doc)
-        clear(&self._word)
         return 0
 
     cdef uint32_t _add_words(self, Column column, Span text, uint32_t doc, uint32_t position, int language) except? 0:
@@ -437,10 +472,13 @@ cdef class Indexer:
             if find(self._stop_words.data, word.start, word.size, hashed) != NULL:
                 continue
             position = min(position + 1, <uint32_t> 1 << POSITION_BITS)
+            self._expect_entry(word.size)
             postings = terms.add(word.start, word.size, hashed, doc, column.number, position)
             postings.frequency += column.weight
             document.length += column.weight
             document.top_frequency = max(document.top_frequency, postings.frequency)
+            if word.size > UNCHECKED_BYTES:  # it has no stem and no sound, and a purge must not have to copy it
+                continue
             if column.is_stemmed and postings.language != language:
                 postings.language = language
                 self._stems.add(word.start[:word.size], language)
@@ -461,6 +499,7 @@ cdef class Indexer:
                 stop = <const char*> memchr(at, column.separator, end - at)
             trimmed, tag.size = _trimmed(at, end if stop == NULL else stop), 0
             if trimmed.size or column.indexes_empty:
+                self._expect_entry(3 * trimmed.size)
                 append(tag, trimmed.start, trimmed.size)
                 if not column.is_case_sensitive:
                     fold_in_place(tag)

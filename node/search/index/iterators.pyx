@@ -9,12 +9,12 @@ Scores are added in the order of the query, never in that of rarity, so all node
 """
 
 cimport cython
-from libc.stdint cimport uint32_t
+from libc.stdint cimport int64_t, uint32_t
 
 from node.search.index.documents cimport NO_DOC, View, was_current
-from node.search.index.hits cimport KEEP, MAX, SUM, Hits, add_hit, seek_hit
+from node.search.index.hits cimport MAX, SUM, Hits, add_hit, seek_hit
 from node.search.index.numbers cimport Numbers, first_of
-from node.search.index.terms cimport Terms
+from node.search.index.terms cimport Occurrences, Terms
 
 from operator import attrgetter
 
@@ -250,18 +250,67 @@ cdef class Phrase(Matches):
         self.has_scores = child.has_scores
 
     cpdef Hits read(self, uint32_t low, uint32_t high, Hits among):
-        cdef Hits hits = self._child.read(low, high, among), positions
+        cdef Hits hits = self._child.read(low, high, among)
+        cdef size_t at, kept = 0
+        cdef Occurrences word
         cdef list words = []
         cdef Term term
         if not hits.count:
             return hits
         for terms in self._words:
-            positions = Hits()
+            word = Occurrences()
             for term in terms:
                 if not _is_gap(term, low, high):
-                    term._terms.read_positions(term._name, term._weights, hits, positions)
-            words.append(positions.settle(KEEP))
-        return hits.near(words, self._slop, self._in_order)
+                    word.add(term._terms, term._name, term._weights)
+            words.append(word)
+        cdef double span = self._slop + len(words) - 1
+        for at in range(hits.count):
+            for word in words:
+                if not word.seek(hits.items[at].doc):
+                    break
+            else:
+                hits.items[kept] = hits.items[at]
+                kept += _are_in_order(words, span) if self._in_order else _are_near(words, span)
+        hits.count = kept
+        return hits
+
+
+cdef bint _are_in_order(list words, double span) noexcept:
+    """Whether the words follow each other, the last at most `span` positions after the first."""
+    cdef Occurrences first = <Occurrences> words[0], word
+    cdef Py_ssize_t at
+    cdef int64_t last
+    while True:
+        last = first.position
+        for at in range(1, len(words)):
+            word = <Occurrences> words[at]
+            while word.position <= last:
+                if not word.advance():
+                    return False
+            last = word.position
+        if last - first.position <= span:
+            return True
+        if not first.advance():
+            return False
+
+
+cdef bint _are_near(list words, double span) noexcept:
+    """Like `_are_in_order`, in any order."""
+    cdef Occurrences first, word
+    cdef Py_ssize_t at
+    cdef int64_t last
+    while True:
+        first = <Occurrences> words[0]
+        last = first.position
+        for at in range(1, len(words)):
+            word = <Occurrences> words[at]
+            if word.position < first.position:
+                first = word
+            last = max(last, word.position)
+        if last - first.position <= span:
+            return True
+        if not first.advance():
+            return False
 
 
 def union_of(list children not None, bint takes_highest=False):

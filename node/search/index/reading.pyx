@@ -7,6 +7,7 @@ of such a field keeps those values and a code for each document, which saves loo
 
 cimport cython
 
+from node.base.free_memory cimport can_allocate
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport write_integer
@@ -18,12 +19,12 @@ from node.engine.json.piles cimport close_pile
 from node.engine.json.value cimport Route, is_document, root_of
 from node.engine.json.writing cimport Writer, open_writer, write_closing, write_item, write_opening, write_separator
 from node.search.index.documents cimport LOOKED_UP, is_current
+from node.search.index.room cimport UNCHECKED_BYTES, need_room
 
 from node.base.errors import CommandError
 
 cdef enum:
     TEXT_BYTES_MAX = 1 << 29
-    UNCHECKED_BYTES = 1 << 20
     OBJECT_BYTES = 24  # a third of the real overhead, since a reply is charged three times
     HEAD_BYTES_MAX = 32
     REMEMBERED_MAX = 1024  # different values of a field
@@ -39,9 +40,18 @@ cdef Found found_in(Item item) noexcept nogil:
     return found
 
 
+cdef struct Kept:  # the matches of a path
+    Buffer* all
+    bint lacks_memory
+
+
 cdef bint _keep(void* context, Item item, Route route) noexcept nogil:
     cdef Found found = found_in(item)
-    append(<Buffer*> context, &found, sizeof(found))
+    cdef Buffer* all = (<Kept*> context).all
+    if UNCHECKED_BYTES < all.capacity <= all.size + sizeof(found) and not can_allocate(all.size):
+        (<Kept*> context).lacks_memory = True
+        return False
+    append(all, &found, sizeof(found))
     return True
 
 
@@ -56,7 +66,9 @@ cdef class _Copies:
         self._check, self._checked_size = check, UNCHECKED_BYTES
 
     cdef inline bytes of(self, const char* text, size_t size):
-        if self._check is not None:
+        if self._check is None:
+            need_room(3 * size)  # the caller makes more copies
+        else:
             self._size += OBJECT_BYTES + size
             if self._size > self._checked_size:
                 self._check(self._size)
@@ -64,7 +76,7 @@ cdef class _Copies:
         return text[:size]
 
 
-cdef _Copies _UNCHECKED = _Copies(None)
+cdef _Copies _UNBUDGETED = _Copies(None)
 
 
 cdef bytes _json_text(const Found* found, Py_ssize_t count, bint as_array, _Copies copies):
@@ -134,10 +146,12 @@ cdef class Source:
         cdef Field field
         cdef Found value
         cdef int64_t steps_left
+        cdef Kept kept = Kept(&self._found, False)
         clear(&self._found)
         if self._path != NULL and is_document(record):
             steps_left = BASE_STEPS + steps_for(root_of(record))
-            if not match(self._path, root_of(record), NONE, &steps_left, _keep, &self._found):
+            if not match(self._path, root_of(record), NONE, &steps_left, _keep, &kept) or kept.lacks_memory:
+                clear(&self._found)
                 return -1
         elif self._path == NULL and is_hash(record) and find_field(record, self._name, len(self._name), &field):
             if not 0 < field.expire_at_ms <= now_ms:
@@ -147,7 +161,7 @@ cdef class Source:
         return self._found.size // sizeof(Found)
 
     cdef bytes text(self, const char* record, int64_t now_ms, bint lists_matches):
-        return _text(self, record, now_ms, lists_matches, _UNCHECKED)
+        return _text(self, record, now_ms, lists_matches, _UNBUDGETED)
 
     def texts(self, View view not None, list docs not None, bint lists_matches, check):
         """Returns the first value of each document, or None. `check` gets their size so far, once that is large."""

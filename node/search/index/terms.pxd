@@ -1,7 +1,8 @@
 """See terms.pyx."""
 
-from libc.stdint cimport uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
+from node.engine.core.buffer cimport Buffer
 from node.engine.core.ranking cimport Ranking
 from node.engine.core.table cimport Table
 from node.search.index.documents cimport Documents, View
@@ -38,4 +39,13 @@ cdef class Terms:
     cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept
     cdef uint32_t measure(self, bytes name, double* documents, double* entries) noexcept
     cdef uint32_t read(self, bytes name, View view, bytes weights, uint32_t low, uint32_t high, Hits among, Hits hits) noexcept
-    cdef void read_positions(self, bytes name, bytes weights, Hits among, Hits hits) noexcept
+
+
+cdef class Occurrences:
+    cdef Buffer _cursors, _heap
+    cdef uint32_t _doc
+    cdef int64_t position
+
+    cdef void add(self, Terms terms, bytes name, bytes weights) noexcept
+    cdef bint seek(self, uint32_t doc) noexcept
+    cdef bint advance(self) noexcept

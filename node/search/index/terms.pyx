@@ -16,9 +16,11 @@ the documents were indexed, which a copy does not keep. So the memory that they 
 
 cimport cython
 from libc.stdint cimport UINT64_MAX
-from libc.string cimport memcmp, memcpy, memset
+from libc.string cimport memcmp, memcpy, memmove, memset
 
 from node.base.borrowed cimport bytes_data
+from node.base.free_memory cimport can_allocate
+from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.glob cimport matches
 from node.engine.core.memory cimport allocate, count_exempt, free, resized
 from node.engine.core.ranking cimport (
@@ -27,7 +29,8 @@ from node.engine.core.ranking cimport (
 from node.engine.core.records cimport STRING, free_record, key_bytes, key_of, new_record, record_bytes, value_of
 from node.engine.core.table cimport close_some, find, hash_of, insert, open_table, record_at, table_bytes, take
 from node.search.index.documents cimport NO_DOC, is_in_scope, is_purged, was_current
-from node.search.index.hits cimport KEEP, add_hit, reserve_hits, seek_hit
+from node.search.index.hits cimport KEEP, reserve_hits, seek_hit
+from node.search.index.room cimport UNCHECKED_BYTES, need_room
 from node.search.index.spare cimport MEASURED_EVERY, measure_spare
 from node.search.index.tokens cimport distance_within
 
@@ -44,6 +47,7 @@ cdef enum:
     STEP_TERMS = 4096
     STEP_BYTES = 1 << 18
     PURGE_BYTES = 1 << 17
+    PENDING_BYTES = 1 << 16
     TERM_BYTES = 128  # a term takes as long to purge as entries of this size
     STEM_BYTES = 256  # and likewise the removal of its stem
 
@@ -59,6 +63,18 @@ cdef struct Reader:
     uint64_t place  # UINT64_MAX: there is none
     uint32_t position
     int field
+
+
+cdef struct Entry:  # encoded, for the end of a term's entries
+    char[ENTRY_BYTES_MAX] text
+    size_t offset, size
+    size_t gap_bytes  # of the term, with this entry
+
+
+cdef struct Cursor:  # in one run of a term
+    Reader reader
+    uint64_t run_start  # a place
+    const char* weights
 
 
 cdef inline Postings* _postings_of(const char* record) noexcept:
@@ -108,23 +124,29 @@ cdef inline uint64_t _read_varint(const unsigned char** at) noexcept:
     return value
 
 
-cdef inline void _append(Terms terms, Postings* postings, uint32_t doc, int field, uint32_t position) noexcept:
+cdef inline void _encode(Terms terms, Postings* postings, uint32_t doc, int field, uint32_t position, Entry* entry) noexcept:
+    """Counts a new entry. The caller stores it, and updates `postings.sizes`."""
     cdef uint64_t previous = <uint64_t> postings.last_run << 32 | postings.last_doc
     cdef size_t offset = _size(postings)
-    cdef char[ENTRY_BYTES_MAX] entry
     if doc != postings.last_doc or not offset:
         postings.count += 1
         postings.last_run += doc < postings.last_doc
         postings.last_doc, postings.frequency = doc, 0
     if offset % BLOCK_BYTES > LAST_START:
         offset += BLOCK_BYTES - offset % BLOCK_BYTES
-    cdef char* end = _write_varint(entry, (<uint64_t> postings.last_run << 32 | doc) - (previous if offset % BLOCK_BYTES else 0))
-    cdef size_t gap_bytes = _gap_bytes(postings) + (offset - _size(postings)) + (end - entry - 1)
+    cdef char* end = _write_varint(entry.text, (<uint64_t> postings.last_run << 32 | doc) - (previous if offset % BLOCK_BYTES else 0))
+    cdef size_t gap_bytes = _gap_bytes(postings) + (offset - _size(postings)) + (end - entry.text - 1)
     if terms._has_positions:
         end[0] = <char> field
         end = _write_varint(end + 1, position)
-    _resize(terms, postings, offset + (end - entry), min(gap_bytes, <size_t> GAP_BYTES_MAX))
-    memcpy(_entries(postings) + offset, entry, end - entry)
+    entry.offset, entry.size, entry.gap_bytes = offset, end - entry.text, min(gap_bytes, <size_t> GAP_BYTES_MAX)
+
+
+cdef inline void _append(Terms terms, Postings* postings, uint32_t doc, int field, uint32_t position) noexcept:
+    cdef Entry entry
+    _encode(terms, postings, doc, field, position, &entry)
+    _resize(terms, postings, entry.offset + entry.size, entry.gap_bytes)
+    memcpy(_entries(postings) + entry.offset, entry.text, entry.size)
 
 
 cdef inline uint64_t _first_place(const Reader* reader, size_t block) noexcept:
@@ -230,7 +252,7 @@ cdef inline double _kept_if(double value, bint is_kept) noexcept:
 
 
 cdef void _resize(Terms terms, Postings* postings, size_t size, size_t gap_bytes) noexcept:
-    """Keeps the entries if it grows."""
+    """Keeps the entries, unless it shrinks to INLINE_BYTES."""
     cdef size_t before = _capacity(_size(postings)), after = _capacity(size)
     cdef size_t growth = _allocation_bytes(size) - _allocation_bytes(_size(postings))
     cdef size_t counted = _allocation_bytes(size - gap_bytes) - _allocation_bytes(_size(postings) - _gap_bytes(postings))
@@ -255,6 +277,7 @@ cdef inline const char* _record_of(Terms terms, bytes name):
 
 
 cdef inline bytes _name(const char* record):
+    need_room(key_bytes(record))
     return key_of(record)[:key_bytes(record)]
 
 
@@ -340,21 +363,6 @@ cdef class Terms:
             hits.settle(KEEP)
         return following
 
-    cdef void read_positions(self, bytes name, bytes weights, Hits among, Hits hits) noexcept:
-        """Adds a hit for each occurrence in these documents. Positions in different fields are far apart."""
-        cdef const char* record = _record_of(self, name)
-        if record == NULL:
-            return
-        cdef Reader reader = _reader(self, record)
-        cdef uint64_t run
-        cdef size_t at
-        for run in range(<uint64_t> _postings_of(record).last_run + 1):
-            at = 0
-            while _skip_among(&reader, run, among, &at):
-                if _weight_of(&reader, bytes_data(weights)) >= 0:
-                    add_hit(hits, <uint32_t> reader.place, (<uint64_t> reader.field << POSITION_BITS + 1) + reader.position)
-                _advance(&reader)
-
     def matching(self, bytes start not None, bytes prefix not None, bytes glob not None):
         """One step of a search from the term `start` on. Returns its matches, and the next term to compare or None."""
         cdef Position position
@@ -410,23 +418,24 @@ cdef class Terms:
         cdef list empty = [], stemmed = []
         cdef size_t work = 0
         cdef char* record
-        cdef bytes name, following = None
+        cdef bytes following = None
         for _ in range(_seek(self, start, &position)):
             record = entry_in(&self._order, &position).record
-            if work > PURGE_BYTES:
+            if work > PURGE_BYTES and key_bytes(record) <= UNCHECKED_BYTES:  # a purge must not fail
                 following = _name(record)
                 break
             work += TERM_BYTES + _size(_postings_of(record))
             _purge(self, record)
             if not _size(_postings_of(record)):
-                empty.append(_name(record))
+                empty.append(<size_t> record)
                 if _postings_of(record).language or _postings_of(record).has_sound:
                     work += STEM_BYTES
             move_on(&self._order, &position)
-        for name in empty:
-            record = take(&self._table, name, len(name), hash_of(name, len(name)))
+        for address in empty:
+            record = <char*> <size_t> address
+            take(&self._table, key_of(record), key_bytes(record), hash_of(key_of(record), key_bytes(record)))
             if _postings_of(record).language or _postings_of(record).has_sound:
-                stemmed.append(name)
+                stemmed.append(_name(record))
             take_entry(&self._order, record, 0)
             self._bytes -= record_bytes(record)
             self.counted_bytes -= record_bytes(record) + LISTED_BYTES
@@ -439,32 +448,61 @@ cdef class Terms:
         return _close_some(self)
 
 
+cdef inline Reader* _next_reader(Reader* readers, uint64_t runs, bint merges) noexcept:
+    """The first whose run has entries left, or if it `merges`, the one with the lowest document. NULL at the end."""
+    cdef Reader* lowest = NULL
+    cdef uint64_t run
+    for run in range(runs):
+        if readers[run].place >> 32 == run and (lowest == NULL or <uint32_t> readers[run].place < <uint32_t> lowest.place):
+            lowest = &readers[run]
+            if not merges:
+                break
+    return lowest
+
+
 cdef void _purge(Terms terms, const char* record) noexcept:
-    """Rewrites a term's entries as one run, without those of purged documents."""
+    """Rewrites a term's entries in place, without those of purged documents.
+
+    New entries are *pending* until the old ones in their place have been read. In a merge that may be nearly all,
+    so the runs stay apart if there is no memory for a copy.
+    """
     cdef Postings* postings = _postings_of(record)
     cdef Postings kept = Postings(NULL, 0, 0, 0, 0, 0, postings.has_sound, postings.language)
     cdef Reader first = _reader(terms, record)
     cdef uint64_t run, runs = <uint64_t> postings.last_run + 1
     cdef Reader* readers = &first if runs == 1 else <Reader*> allocate(runs * sizeof(Reader))
-    cdef Reader* lowest
+    cdef bint merges = runs > 1 and (_size(postings) <= STEP_BYTES or can_allocate(2 * _size(postings)))
+    cdef Buffer pending = Buffer(NULL, 0, 0)
+    cdef size_t stored = 0, size
+    cdef Entry entry
+    cdef Reader* reader
     for run in range(runs):
         _skip(&first, run << 32)
         readers[run] = first
-    while True:
-        lowest = NULL
-        for run in range(runs):
-            if readers[run].place >> 32 == run and (lowest == NULL or <uint32_t> readers[run].place < <uint32_t> lowest.place):
-                lowest = &readers[run]
-        if lowest == NULL:
-            break
-        if is_purged(terms._documents, <uint32_t> lowest.place):
+    while (reader := _next_reader(readers, runs, merges)) != NULL:
+        if is_purged(terms._documents, <uint32_t> reader.place):
             terms.occurrences -= 1
         else:
-            _append(terms, &kept, <uint32_t> lowest.place, lowest.field, lowest.position)
-        _advance(lowest)
+            _encode(terms, &kept, <uint32_t> reader.place, reader.field, reader.position, &entry)
+            memcpy(reserve(&pending, 2 * ENTRY_BYTES_MAX) + (entry.offset - _size(&kept)), entry.text, ENTRY_BYTES_MAX)
+            kept.sizes = <uint64_t> entry.gap_bytes << SIZE_BITS | entry.offset + entry.size
+            pending.size = _size(&kept) - stored
+        if pending.size > PENDING_BYTES and not merges:
+            size = min(pending.size, <size_t> (reader.at - reader.start) - stored)
+            if size > PENDING_BYTES:
+                memcpy(postings.memory + stored, pending.start, size)
+                stored, pending.size = stored + size, pending.size - size
+                memmove(pending.start, pending.start + size, pending.size)
+        _advance(reader)
     if readers != &first:
         free(readers)
-    _resize(terms, postings, 0, 0)
+    if not stored:  # an allocation that shrinks may keep some spare bytes
+        _resize(terms, postings, 0, 0)
+    _resize(terms, postings, _size(&kept), _gap_bytes(&kept))
+    if pending.size:
+        memcpy(_entries(postings) + stored, pending.start, pending.size)
+    close(&pending)
+    kept.memory = postings.memory
     postings[0] = kept
 
 
@@ -483,3 +521,99 @@ cdef bint _close_some(Terms terms) noexcept:
         terms._has_table = close_some(&terms._table, &terms._closed_at)
         return True
     return close_chunks(&terms._order)
+
+
+# Positions
+
+
+@cython.final
+cdef class Occurrences:
+    """Reads the positions of some terms in order, from a heap of cursors. It is valid until the index changes.
+
+    Positions in different fields are far apart.
+    """
+
+    def __dealloc__(self):
+        close(&self._cursors)
+        close(&self._heap)
+
+    cdef void add(self, Terms terms, bytes name, bytes weights) noexcept:
+        """Only before the first `seek`. The caller keeps `weights` alive."""
+        cdef const char* record = _record_of(terms, name)
+        if record == NULL:
+            return
+        cdef Cursor cursor = Cursor(_reader(terms, record), 0, bytes_data(weights))
+        cdef uint64_t run
+        for run in range(<uint64_t> _postings_of(record).last_run + 1):
+            cursor.run_start = run << 32
+            _skip(&cursor.reader, cursor.run_start)
+            append(&self._cursors, &cursor, sizeof(cursor))
+
+    cdef bint seek(self, uint32_t doc) noexcept:
+        """Moves to the first position in a later document; False if it has none."""
+        if not self._cursors.size:
+            return False
+        if not self._heap.size:
+            _build_heap(self, doc)
+        self._doc = doc
+        while _doc_of(_top(self)) < doc:
+            _skip(&_top(self).reader, _top(self).run_start | doc)
+            _sift(&self._heap, 0)
+        return _find_position(self)
+
+    cdef bint advance(self) noexcept:
+        """Moves to the next position in the document; False if there is none."""
+        _advance(&_top(self).reader)
+        _sift(&self._heap, 0)
+        return _find_position(self)
+
+
+cdef inline Cursor* _top(Occurrences occurrences) noexcept:
+    return (<Cursor**> occurrences._heap.start)[0]
+
+
+cdef inline uint64_t _doc_of(const Cursor* cursor) noexcept:
+    """Above all documents once the run has ended."""
+    return cursor.reader.place - cursor.run_start
+
+
+cdef inline int64_t _position_of(const Cursor* cursor) noexcept:
+    return (<int64_t> cursor.reader.field << POSITION_BITS + 1) + cursor.reader.position
+
+
+cdef inline bint _precedes(const Cursor* one, const Cursor* other) noexcept:
+    return _position_of(one) < _position_of(other) if _doc_of(one) == _doc_of(other) else _doc_of(one) < _doc_of(other)
+
+
+cdef inline void _sift(Buffer* heap, size_t at) noexcept:
+    cdef Cursor** cursors = <Cursor**> heap.start
+    cdef size_t count = heap.size // sizeof(Cursor*), child
+    while (child := 2 * at + 1) < count:
+        child += child + 1 < count and _precedes(cursors[child + 1], cursors[child])
+        if not _precedes(cursors[child], cursors[at]):
+            return
+        cursors[at], cursors[child] = cursors[child], cursors[at]
+        at = child
+
+
+cdef void _build_heap(Occurrences occurrences, uint32_t doc) noexcept:
+    cdef size_t at, count = occurrences._cursors.size // sizeof(Cursor)
+    cdef Cursor* cursor
+    for at in range(count):
+        cursor = <Cursor*> occurrences._cursors.start + at
+        _skip(&cursor.reader, cursor.run_start | doc)
+        append(&occurrences._heap, &cursor, sizeof(cursor))
+    for at in range(count // 2):
+        _sift(&occurrences._heap, count // 2 - 1 - at)
+
+
+cdef inline bint _find_position(Occurrences occurrences) noexcept:
+    """Skips the fields that are left out."""
+    cdef Cursor* top
+    while _doc_of(top := _top(occurrences)) == occurrences._doc:
+        if _weight_of(&top.reader, top.weights) >= 0:
+            occurrences.position = _position_of(top)
+            return True
+        _advance(&top.reader)
+        _sift(&occurrences._heap, 0)
+    return False

@@ -6,8 +6,10 @@ Words are *folded* to lower case. Bytes that are not UTF-8 stay as they are.
 """
 
 from node.engine.core.buffer cimport append, close, reserve
+from node.search.index.room cimport need_room
 
 cdef enum:
+    UNICODE_COPIES = 20  # `str.lower` takes 12 bytes for a character, and each of its two strings up to 4
     DISTANCE_MAX = 4
     BAND = 2 * DISTANCE_MAX + 3
 
@@ -25,6 +27,7 @@ cdef int fold_in_place(Buffer* text) except -1:
         bits |= start[at]
         start[at] += 32 * (c"A" <= start[at] <= c"Z")
     if bits > 127:
+        need_room(UNICODE_COPIES * text.size)
         folded = text.start[:text.size].decode("utf-8", "surrogateescape").lower().encode("utf-8", "surrogateescape")
         text.size = 0
         append(text, <const char*> folded, len(folded))
@@ -43,6 +46,7 @@ cdef const char* next_word(const char** position, const char* end, Buffer* word)
         at += 1 + (at[0] == c"\\")
     if at == start:
         return NULL
+    need_room(2 * (at - start))
     position[0], word.size = at, 0
     to, at = reserve(word, at - start), start
     while at < position[0]:
@@ -56,6 +60,7 @@ cdef const char* next_word(const char** position, const char* end, Buffer* word)
 
 def fold(bytes text not None):
     cdef Buffer folded = Buffer(NULL, 0, 0)
+    need_room(3 * len(text))
     try:
         append(&folded, <const char*> text, len(text))
         fold_in_place(&folded)

@@ -14,6 +14,7 @@ from node.engine.core.memory cimport free, resized
 from node.engine.core.records cimport TRUE, free_record, key_bytes, key_of, new_record, record_bytes
 from node.search.index.documents cimport View
 from node.search.index.hits cimport Hit, Hits
+from node.search.index.room cimport UNCHECKED_BYTES, need_room
 from node.search.index.sort_keys cimport SortKeys, sort_key_of
 
 cdef enum:
@@ -135,10 +136,15 @@ cdef class TopRows:
         cdef Row row
         cdef const char* record
         cdef object value
+        cdef size_t unchecked_bytes = 0
         for _ in range(min(count, self._count)):
             row = self._rows[0]
             record = self._view.documents.all[row.doc].record
             if row.text != NULL:
+                unchecked_bytes += key_bytes(row.text)
+                if unchecked_bytes > UNCHECKED_BYTES:
+                    need_room(unchecked_bytes)
+                    unchecked_bytes = 0
                 value = key_of(row.text)[:key_bytes(row.text)]
             else:
                 value = 0.0 if isnan(row.value) else row.value
