@@ -202,6 +202,8 @@ cdef bint _look_up(
     found.start, found.size = element.text, element.size
     if pattern.is_element or pattern.is_fixed:
         return pattern.is_element
+    if element.size > name.capacity and not request.has_memory(2 * element.size):
+        return False
     name.size = 0
     append(name, pattern.text, pattern.prefix)
     append(name, element.text, element.size)
@@ -468,10 +470,11 @@ cdef BigList* _made_list(Request request, const Options* options, const Element*
                 found.start, found.size = b"", 0
             if found.size >= granted:
                 granted = found.size + LARGE_BYTES
-                if not request.has_memory(granted):
-                    close(&name)
-                    release(&big.head)
-                    return NULL
+                request.has_memory(granted)
+            if request.error.size:
+                close(&name)
+                release(&big.head)
+                return NULL
             granted -= found.size + 1
             item.text, item.size = found.start, found.size
             push_item(big, &item, False)

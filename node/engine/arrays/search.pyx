@@ -10,7 +10,7 @@ from libc.string cimport memcmp, memset, strlen
 from node.engine.arrays.cells cimport DIGITS_MAX, read_cell
 from node.engine.arrays.common cimport read_array, read_index, read_limit, reply_element, reply_index
 from node.engine.arrays.value cimport NO_INDEX, Walk, array_length, next_element, open_walk
-from node.engine.core.buffer cimport Buffer, append, clear, close, reserve
+from node.engine.core.buffer cimport Buffer, append, close, reserve
 from node.engine.command cimport engine_handler
 from node.engine.core.glob cimport matches
 from node.engine.lists.runs cimport Item
@@ -28,6 +28,7 @@ cdef extern from "<string.h>" nogil:
 
 cdef enum:
     CONDITIONS_MAX = 250
+    PIECE_BYTES = 1 << 16
 
     # Kinds of conditions
     EQUALS = 1
@@ -48,7 +49,7 @@ cdef struct Search:
     bint wants_all, replies_values, nocase
     uint64_t limit
     Buffer wanted  # lower-cased copies of the conditions' texts
-    Buffer text  # a lower-cased copy of the current element
+    Buffer text  # a lower-cased piece of the current element
 
 
 cdef inline void _put_lower(Buffer* to, const Item* item) noexcept nogil:
@@ -120,6 +121,8 @@ cdef void _prepare(Request request, Search* search) noexcept nogil:
     for nth in range(search.count):
         size += search.conditions[nth].wanted.size
     if search.nocase:
+        if not request.has_memory(5 * size):  # with a piece of twice that size, in buffers that grow by half
+            return
         reserve(&search.wanted, size)
     for nth in range(search.count):
         condition = &search.conditions[nth]
@@ -154,22 +157,35 @@ cdef void _close(Search* search) noexcept nogil:
 # Searching
 
 
+cdef inline bint _contains(const char* text, size_t size, const Item* wanted) noexcept nogil:
+    if size == wanted.size:
+        return memcmp(text, wanted.text, size) == 0
+    return memmem(text, size, wanted.text, wanted.size) != NULL
+
+
+cdef inline bint _contains_lower(Buffer* lower, Item rest, const Item* wanted) noexcept nogil:
+    """Searches the text in lower case, in overlapping pieces."""
+    cdef size_t step = max(<size_t> PIECE_BYTES, wanted.size)
+    cdef Item piece
+    while True:
+        piece.text, piece.size, lower.size = rest.text, min(rest.size, step + wanted.size), 0
+        _put_lower(lower, &piece)
+        if _contains(lower.start, lower.size, wanted):
+            return True
+        if piece.size == rest.size:
+            return False
+        rest.text, rest.size = rest.text + step, rest.size - step
+
+
 cdef inline bint _meets(Search* search, Condition* condition, const Item* text) noexcept nogil:
     cdef const Item* wanted = &condition.wanted
-    cdef Item lower = text[0]
     if condition.kind == FINDS:
         return regex_finds(&condition.regex, text.text, text.size)
     if condition.kind == IS_LIKE:
         return matches(wanted.text, wanted.size, text.text, text.size, search.nocase)
     if text.size < wanted.size or (condition.kind == EQUALS and text.size != wanted.size):
         return False
-    if search.nocase:
-        clear(&search.text)
-        _put_lower(&search.text, text)
-        lower.text = search.text.start
-    if condition.kind == EQUALS:
-        return memcmp(lower.text, wanted.text, wanted.size) == 0
-    return memmem(lower.text, lower.size, wanted.text, wanted.size) != NULL
+    return _contains_lower(&search.text, text[0], wanted) if search.nocase else _contains(text.text, text.size, wanted)
 
 
 cdef bint _is_found(Search* search, Item text) noexcept nogil:

@@ -11,6 +11,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport strtod
 from libc.string cimport memcpy, memset
 
+from node.base.free_memory cimport can_allocate
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport write_integer
 
@@ -38,6 +39,7 @@ cdef enum:
     DIGITS_MAX = 17
     PLAIN_DECIMALS = 6
     SHORT_BYTES = 64
+    UNCHECKED_BYTES = 1 << 20  # a longer text counts as invalid if there is no memory for a copy
 
 cdef double INTEGER_MAX = 4611686018427387904.0  # 2^62
 cdef double[POWERS] _powers
@@ -111,6 +113,8 @@ cdef bint parse_bound(const char* text, size_t size, double* value) noexcept nog
 
 cdef bint _parse_any(const char* text, size_t size, double* value, bint lenient) noexcept nogil:
     cdef char[SHORT_BYTES] short_copy
+    if size > UNCHECKED_BYTES and not can_allocate(size):
+        return False
     cdef char* copied = &short_copy[0] if size < SHORT_BYTES else <char*> allocate(size + 1)
     cdef char* end
     cdef bint is_number

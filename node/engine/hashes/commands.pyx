@@ -433,6 +433,8 @@ cdef void _reply_any(Request request, const Key* key, int64_t hidden_ms, size_t 
             next_field(&cursor, &field)
         _reply_field(request, &field, form)
         return
+    if not request.has_memory(there * sizeof(Field)):
+        return
     fields = <Field*> allocate(there * sizeof(Field))
     for rank in range(there):
         next_field(&cursor, &fields[rank])
@@ -461,6 +463,8 @@ cdef void _reply_different(Request request, const Key* key, size_t count, int fo
     cdef const char* record
     while capacity < 2 * count:
         capacity *= 2
+    if not request.has_memory(capacity * sizeof(char*)):
+        return
     drawn = <const char**> allocate(capacity * sizeof(char*))
     memset(drawn, 0, capacity * sizeof(char*))
     while count:

@@ -157,7 +157,7 @@ cdef inline void _give(Request request, Key* key, int arg, int64_t expire_at_ms,
         set_field_expiry(key, request.argv[arg], request.sizes[arg], max(expire_at_ms, 1))
 
 
-cdef bint _can_copy_fields(Request request, const Key* key, int first, int end) noexcept nogil:
+cdef bint _can_copy_fields(Request request, const Key* key, int first, int end, int condition, int64_t new_ms) noexcept nogil:
     """A change of expiry may copy a field, and a snapshot keeps the old one. False if the request is refused."""
     cdef Field field
     cdef size_t size = 0, longest = 0
@@ -165,7 +165,7 @@ cdef bint _can_copy_fields(Request request, const Key* key, int first, int end) 
     if not is_big(key.record):
         return True
     for arg in range(first, end):
-        if find_field(key.record, request.argv[arg], request.sizes[arg], &field):
+        if find_field(key.record, request.argv[arg], request.sizes[arg], &field) and _allows(condition, field.expire_at_ms, new_ms):
             size, longest = size + field.name_size + field.size, max(longest, field.name_size + field.size)
     return request.has_memory(2 * longest if shadow_of(big_value(key.record)) == NULL else size + longest)
 
@@ -237,7 +237,7 @@ cdef int _expire(Request request, int64_t unit_ms, bint from_now, const char* in
     if found == MISSING:
         return _reply_each(request, end - first, -2)
     is_over, due_ms = request.is_over(expire_at_ms), next_expiry(key.record)
-    if not is_over and not _can_copy_fields(request, &key, first, end):
+    if not is_over and not _can_copy_fields(request, &key, first, end, condition, expire_at_ms):
         return 0
     _begin(&chosen, end - first)
     request.reply_length(c"*", end - first)
@@ -286,7 +286,7 @@ cdef int hpersist(Request request) noexcept nogil:
         return 0
     if found == MISSING:
         return _reply_each(request, request.argc - first, -2)
-    if not _can_copy_fields(request, &key, first, request.argc):
+    if not _can_copy_fields(request, &key, first, request.argc, XX, 0):
         return 0
     due_ms = next_expiry(key.record)
     _begin(&chosen, request.argc - first)
@@ -505,7 +505,9 @@ cdef int hgetex(Request request) noexcept nogil:
         return 0
     is_over = options.expiries == GIVEN and request.is_over(options.expire_at_ms)
     if found:
-        if not is_over and not _can_copy_fields(request, &key, options.first, options.first + options.count):
+        if options.expiries in (GIVEN, GONE) and not is_over and not _can_copy_fields(
+            request, &key, options.first, options.first + options.count, XX if options.expiries == GONE else ANY, 0
+        ):
             return 0
         due_ms = next_expiry(key.record)
     _begin(&chosen, options.count)

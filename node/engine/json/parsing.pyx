@@ -24,6 +24,7 @@ from node.engine.request cimport LARGE_BYTES
 
 cdef enum:
     VECTOR_MIN = 8  # elements, after which an array may be a vector
+    FRACTIONS_BYTES = 1 << 16  # of text at a time, so that a mere check needs little memory
     MARK_WORDS = 8  # of the filter that tells that an object's names all differ
 
 cdef const char* ESCAPES = b'"\\/bfnrt'
@@ -110,13 +111,16 @@ cdef const char* _read_special(Parser* parser, const char* at, bint is_in_path) 
 
 cdef const char* read_string(Parser* parser, const char* at, char quote, bint is_in_path) noexcept nogil:
     """Parses a string. `at` is after the opening quote."""
-    cdef size_t head = begin_string(&parser.items)
+    cdef size_t head = begin_string(&parser.items), empty_size = parser.items.size
     cdef const char* plain
     while at != NULL and (at == parser.end or at[0] != quote):
         at = _read_special(parser, at, is_in_path)
         if at != NULL and not is_in_path:
             plain, at = at, behind_plain(at, parser.end, True)
-            add(&parser.items, plain, at - plain)
+            if parser.only_checks:
+                parser.items.size = empty_size
+            else:
+                add(&parser.items, plain, at - plain)
     if at != NULL and parser.items.size - head > STRING_BYTES_MAX:
         at = _refuse(parser, at, b"string too long")
     if at == NULL:
@@ -131,7 +135,7 @@ cdef inline const char* _read_quoted(Parser* parser, const char* start) noexcept
     cdef const char* at = behind_plain(start, parser.end, True)
     if at == parser.end or at[0] != c'"' or at - start > STRING_BYTES_MAX:
         return read_string(parser, start, c'"', False)
-    add_plain_string(&parser.items, start, at - start, parser.end)
+    add_plain_string(&parser.items, start, 0 if parser.only_checks else at - start, parser.end)
     return at + 1
 
 
@@ -271,7 +275,9 @@ cdef const char* _read_children(Parser* parser, const char* at, Opened* opened) 
             return at + 1 if at < end and at[0] == closing else _refuse_between(parser, at, opened.is_object)
         at = behind_space(at + 1, end)
         if opened.count >= VECTOR_MIN and not opened.is_object and not rounds:
-            at = behind_space(read_fractions(&parser.items, at, end, &opened.count), end)
+            at = behind_space(read_fractions(&parser.items, at, at + min(end - at, FRACTIONS_BYTES), &opened.count), end)
+        if parser.only_checks:
+            parser.items.size = opened.head + CONTAINER_HEAD_BYTES
         if at == end or at[0] == closing:
             return _refuse(parser, at, END_IN_VALUE if at == end else <const char*> b"trailing comma")
 

@@ -7,8 +7,8 @@ around the changed value, up to the first big one, and one run of that. So its c
 Functions that take an item with its size take over its big containers.
 """
 
-from libc.stdint cimport uint64_t
-from libc.string cimport memcpy
+from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memcpy, memset
 
 from node.engine.core.memory cimport Progress, allocate, block_bytes, defragmented_block, free, give_block, take_block
 from node.engine.core.records cimport VALUE, changed_record, stretched_record, value_bytes
@@ -16,13 +16,15 @@ from node.engine.core.table cimport put_back, replace
 from node.engine.core.values cimport register_type
 from node.engine.json.containers cimport add_spliced, bytes_below, copy_below, defragment_below, free_some, splice_big
 from node.engine.json.items cimport (
-    CONTAINER_HEAD_BYTES, DECIMAL, DEPTH_MAX, DOUBLE, FAMILY, INTEGER, IS_CONTAINER, RUN_BYTES_MAX, WIDTH, Big, Children, behind,
-    big_in, count_in, is_big_tag, kind_of, payload_bytes, word_at,
+    CONTAINER_HEAD_BYTES, DECIMAL, DEPTH_MAX, DOUBLE, FAMILY, INTEGER, IS_CONTAINER, RUN_BYTES_MAX, WIDTH, Big, Children, Run,
+    behind, big_in, count_in, is_big_tag, kind_of, payload_bytes, run_with, word_at,
 )
 from node.engine.json.members cimport child_at, open_children_at
-from node.engine.json.piles cimport Pile, add, close_pile, open_pile
+from node.engine.json.piles cimport Pile, add, close_pile, open_pile, room
+from node.engine.json.strings cimport begin_string, end_string
 
 cdef enum:
+    COPIED_BYTES_MAX = 1 << 16  # of a member that moves
     FREED_RUNS = 256  # in one slice
 
 
@@ -120,24 +122,51 @@ cdef void replace_on(Key* key, Route route, const char* item, size_t size) noexc
         _replace_root(key, item, size)
 
 
+cdef Run _set_aside(Run* run) noexcept nogil:
+    """Takes the block of a long member's run. It leaves a stand-in with that name, which also needs a run of its own."""
+    cdef Run taken = run[0]
+    cdef Pile block
+    open_pile(&block)
+    add(&block, run.block, behind(run.block + 1) - run.block)
+    cdef size_t head = begin_string(&block)
+    memset(room(&block, RUN_BYTES_MAX), c" ", RUN_BYTES_MAX)
+    block.size += RUN_BYTES_MAX
+    end_string(&block, head)
+    run.block, run.size = <char*> memcpy(take_block(block.size), block.start, block.size), <uint32_t> block.size
+    close_pile(&block)
+    return taken
+
+
+cdef void _replace_stand_in(Run* run, Run taken) noexcept nogil:
+    give_block(run.block, run.size)
+    run.block, run.size = taken.block, taken.size
+
+
 cdef void remove_member_on(Key* key, Route route) noexcept nogil:
     """Removes an object's member. As in Redis, the object's last member takes its place."""
     cdef size_t position = route.positions[route.depth - 1], last
     cdef Children children
     cdef Item container
     cdef Pile member
+    cdef Run aside
     route.depth -= 1
     container = item_on(key.record, route)
     last = count_in(container) - 1
     if position == last:
         splice_on(key, route, Splice(position, 1, 0, NULL, 0, False, False))
         return
+    cdef Big* big = big_in(container) if is_big_tag(container.tag) else NULL
+    aside.block = NULL
+    if big != NULL and big.runs[big.run_count - 1].size > COPIED_BYTES_MAX:
+        aside = _set_aside(&big.runs[big.run_count - 1])
     open_children_at(&children, container, last)
     open_pile(&member)
     add(&member, children.at, behind(behind(children.at)) - children.at)
     splice_on(key, route, Splice(last, 1, 0, NULL, 0, False, True))
     splice_on(key, route, Splice(position, 1, 1, member.start, member.size, False, False))
     close_pile(&member)
+    if aside.block != NULL:
+        _replace_stand_in(&big.runs[run_with(big, position)], aside)
 
 
 # The type

@@ -12,14 +12,15 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport qsort
 from libc.string cimport memset
 
+from node.base.free_memory cimport can_allocate
 from node.engine.command cimport engine_handler
 from node.engine.core.index cimport Index, add_new, close_index, is_indexed, open_index
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
-from node.engine.core.records cimport is_big, value_bytes
+from node.engine.core.records cimport is_big
 from node.engine.request cimport FAILED, Key, Request
-from node.engine.core.values cimport big_bytes
 from node.engine.sets.common cimport read_set, reply_member, set_head, store_set
+from node.engine.sets.sizing cimport Operand, result_bytes
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, prefetch_members, draft_member, has_ints, has_member, new_set, next_member, open_cursor,
     set_length, spell,
@@ -31,9 +32,10 @@ from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE,
 
 
 cdef enum:
-    MEMBER_BYTES = 32  # what building a result takes for a member, beyond its size in a source
+    MEMBER_BYTES = 32  # see `result_bytes`
     SEEN_BYTES = 84  # the most that `Seen` takes for a member
     ON_STACK = 8
+    UNCHECKED_INDEXES = 128
     BATCH = 16  # members per batch of lookups
     FEW = 4  # up to this many members or lookups, an index does not pay
 
@@ -115,11 +117,14 @@ cdef int _next_members(Cursor* cursor, Member* members) noexcept nogil:
     return count
 
 
-cdef void _expect_questions(Source* source, size_t count) noexcept nogil:
+cdef void _expect_questions(Sources* sources, int nth, size_t count) noexcept nogil:
     """Prepares a set for `count` lookups: indexes a small set if that pays."""
+    cdef Source* source = &sources.all[nth]
     cdef Cursor cursor
     cdef Member member = Member(NULL, 0, 0, 0)
     if count <= FEW or source.size <= FEW or is_big(source.record) or has_ints(source.record):
+        return
+    if nth > UNCHECKED_INDEXES and not can_allocate(sizeof(Index) + SEEN_BYTES * source.size):
         return
     source.index = <Index*> allocate(sizeof(Index))
     open_index(source.index, source.size)
@@ -206,7 +211,7 @@ cdef void _intersect(Request request, Sources* sources, Outcome* outcome) noexce
     if not sources.all[0].size:
         return
     for nth in range(1, sources.count):
-        _expect_questions(&sources.all[nth], sources.all[0].size)
+        _expect_questions(sources, nth, sources.all[0].size)
     open_cursor(&cursor, sources.all[0].record)
     count = _next_members(&cursor, members)
     while count:
@@ -236,7 +241,7 @@ cdef void _unite(Request request, Sources* sources, Outcome* outcome) noexcept n
     for nth in range(sources.count - 1):
         others += sources.all[nth].size
     if others and _wants_more(outcome):
-        _expect_questions(largest, others)
+        _expect_questions(sources, sources.count - 1, others)
         _add_others(request, sources, outcome)
 
 
@@ -285,9 +290,19 @@ cdef void _estimate_union(Request _request, Sources* sources, Outcome* outcome) 
     outcome.count = estimate_all(ranks)
 
 
+cdef size_t _gathered_count(const Sources* sources) noexcept nogil:
+    """How many members a difference collects from the other sets; 0 if it asks each of them instead."""
+    cdef size_t first = sources.all[0].size, others = 0, there = 0
+    cdef int nth
+    for nth in range(1, sources.count):
+        others += sources.all[nth].size
+        there += sources.all[nth].record != NULL
+    # Redis's own estimate: a member's lookups stop at the first set that has it, so they cost half.
+    return 0 if first * (there + 1) // 2 <= first + others else others
+
+
 cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcept nogil:
     cdef Source* first = &sources.all[0]
-    cdef size_t others = 0, there = 0
     cdef Cursor cursor
     cdef Member[BATCH] members
     cdef Seen seen
@@ -298,14 +313,11 @@ cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcep
     for nth in range(1, sources.count):
         if sources.all[nth].record == first.record:
             return
-        others += sources.all[nth].size
-        there += sources.all[nth].record != NULL
     _sort(sources, 1)
-    # Redis's own estimate: a member's lookups stop at the first set that has it, so they cost half.
-    asks_each = first.size * (there + 1) // 2 <= first.size + others
+    asks_each = not _gathered_count(sources)
     if asks_each:
         for nth in range(1, sources.count):
-            _expect_questions(&sources.all[nth], first.size)
+            _expect_questions(sources, nth, first.size)
     else:
         _gather(&seen, sources)
         if outcome.stores and is_big(first.record):
@@ -374,24 +386,22 @@ cdef size_t _seen_bytes(const Sources* sources, Operation operation) noexcept no
     """A union of three or more sets remembers the members of all but the largest."""
     cdef size_t total = 0, largest = 0
     cdef int nth
+    if operation == _subtract:
+        return SEEN_BYTES * _gathered_count(sources)
     for nth in range(sources.count if operation == _unite and sources.count > 2 else 0):
         total, largest = total + sources.all[nth].size, max(largest, sources.all[nth].size)
     return SEEN_BYTES * (total - largest)
 
 
+cdef Operand _operand_at(const void* sources, int nth) noexcept nogil:
+    return Operand((<const Source*> sources)[nth].record, (<const Source*> sources)[nth].size)
+
+
 cdef bint _has_memory(Request request, const Sources* sources, Operation operation) noexcept nogil:
     """Whether there is memory for the largest possible result; False if the request is refused."""
-    cdef size_t size = _seen_bytes(sources, operation)
-    cdef int nth, first = 0
-    if operation == _intersect:
-        for nth in range(1, sources.count):
-            if sources.all[nth].size < sources.all[first].size:
-                first = nth
-    for nth in range(first, sources.count if operation == _unite else first + 1):
-        record = sources.all[nth].record
-        if record != NULL:
-            size += value_bytes(record) + big_bytes(record) + MEMBER_BYTES * sources.all[nth].size
-    return request.has_memory(size)
+    cdef size_t size
+    size = result_bytes(sources.all, sources.count, _operand_at, operation == _unite, operation == _intersect, MEMBER_BYTES)
+    return request.has_memory(size + _seen_bytes(sources, operation))
 
 
 cdef int _store_outcome(Request request, Operation operation, const char* event) noexcept nogil:

@@ -108,7 +108,7 @@ cdef size_t _keep_best(Search* search) noexcept nogil:
     return count
 
 
-cdef void _collect(const Ranking* ranking, Search* search) noexcept nogil:
+cdef void _collect(Request request, const Ranking* ranking, Search* search) noexcept nogil:
     cdef Position position = Position(0, 0)
     cdef Py_ssize_t rank, typed = _characters(search.prefix.start, search.prefix.size), length
     cdef Entry candidate
@@ -137,6 +137,8 @@ cdef void _collect(const Ranking* ranking, Search* search) noexcept nogil:
             score_of(candidate.record) / sqrt(1 + max(length - typed, typed - length)) / (TYPO_DIVISOR if edits else 1)
         )
         if candidate.score <= search.cutoff:
+            if search.best.size + sizeof(Entry) >= search.best.capacity and not request.has_memory(2 * search.best.size):
+                return
             append(&search.best, &candidate, sizeof(Entry))
             if search.best.size // (2 * sizeof(Entry)) > <size_t> search.most:
                 _keep_best(search)
@@ -256,7 +258,7 @@ cdef int ft_sugget(Request request) noexcept nogil:
     if found == FAILED:
         return 0
     if found == FOUND:
-        _collect(&dictionary_in(key.record).ranking, &search)
+        _collect(request, &dictionary_in(key.record).ranking, &search)
     cdef size_t count = _keep_best(&search)
     cdef const Entry* best = <const Entry*> search.best.start
     request.reply_length(c"*", count * (1 + search.with_scores + search.with_payloads))

@@ -24,7 +24,7 @@ from node.engine.timeseries.buckets cimport (
 )
 from node.engine.timeseries.chunks cimport Sample
 from node.engine.timeseries.common cimport (
-    has_too_many_empty, name_in, parse_range, reply_label, reply_labels, reply_last, reply_name, reply_row, reply_rows,
+    can_decode, has_too_many_empty, name_in, parse_range, reply_label, reply_labels, reply_last, reply_name, reply_row, reply_rows,
     reply_text,
 )
 from node.engine.timeseries.labels cimport Label, Name, Pair, find_pair, is_same, label_name
@@ -42,6 +42,7 @@ cpdef enum Shape:  # what a query wants of each series
 
 cdef enum:
     FILTERS_MAX = 256
+    GROUP_COPIES = 8  # of a group's label, on its way into the reply
     STEP_WORK = 1 << 18  # in bytes of the reply
     SERIES_WORK = 512
     SAMPLE_WORK = 4
@@ -174,6 +175,8 @@ cdef void _reply_entry(Request request, View view, Range* wanted) noexcept nogil
 cdef void _reply_samples(Request request, View view, Range* wanted) noexcept nogil:
     cdef Sample sample
     cdef Rows rows
+    if not can_decode(request, view.series):
+        return
     open_rows(&rows, view, wanted)
     while not request.is_cut and next_row(&rows) and not has_too_many_empty(request, wanted):
         sample = Sample(rows.time, rows.values[0])
@@ -199,7 +202,7 @@ cdef void _take(Request request, const Series* series, Range* wanted) noexcept n
     found.key, found.slot, found.group = series.name, key.slot, Name(b"", 0)
     if _query.shape == SAMPLES:
         found.group = value_of_label(series, name_in(request, GROUP_AT))
-        if found.group.start == NULL:
+        if found.group.start == NULL or not request.has_memory(GROUP_COPIES * found.group.size):
             return
         _reply_samples(request, view_of(request, series, wanted.wants_latest), wanted)
     elif _query.shape != NAME:

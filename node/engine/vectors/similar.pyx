@@ -157,6 +157,11 @@ cdef void _make_plan(const Graph* graph, Question* question, Plan* plan) noexcep
     plan.count = min(question.count, <int64_t> graph.count) if plan.is_scan else effort
 
 
+cdef size_t _heap_bytes(const Graph* graph, const Question* question) noexcept nogil:
+    """The candidates and the results are in two heaps, which grow by doubling."""
+    return 4 * sizeof(int64_t) * min(max(question.count, question.effort, question.filter_effort), <int64_t> graph.count)
+
+
 cdef bint _is_long(const Graph* graph, const Plan* plan) noexcept nogil:
     """Whether the search would delay other clients too long, judged by the most vectors it may compare."""
     cdef size_t nodes = graph.count, each = graph.vector_bytes + NODE_BYTES, size = 0
@@ -252,7 +257,7 @@ cdef int vsim(Request request) noexcept nogil:
     memset(&question, 0, sizeof(Question))
     graph = &vector_set(key.record).graph
     arg = _read_vector(request, vector_set(key.record), &given, &point)
-    if arg and _read_options(request, arg, &question):
+    if arg and _read_options(request, arg, &question) and request.has_memory(_heap_bytes(graph, &question)):
         _make_plan(graph, &question, &plan)
         if not question.stays and not (request.in_unit and is_parallel) and _is_long(graph, &plan):
             request.waits = True

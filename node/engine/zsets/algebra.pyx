@@ -14,9 +14,9 @@ from node.engine.command cimport engine_handler
 from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
-from node.engine.core.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_bytes, value_of
+from node.engine.core.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
 from node.engine.request cimport Key, Request
-from node.engine.core.values cimport big_bytes
+from node.engine.sets.sizing cimport Operand, result_bytes
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as SetCursor, Member as SetMember, has_member, is_set, next_member as next_in_set,
     open_cursor as open_set, set_length, spell,
@@ -33,7 +33,7 @@ from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE,
 
 
 cdef enum:
-    MEMBER_BYTES = 64  # what building a result takes for a member, beyond its size in a source
+    MEMBER_BYTES = 64  # see `result_bytes`
     SUM = 0
     MIN = 1
     MAX = 2
@@ -292,19 +292,15 @@ cdef BigZset* _difference(Operands* operands) noexcept nogil:
 ctypedef BigZset* (*Operation)(Operands* operands) noexcept nogil
 
 
+cdef Operand _operand_at(const void* sources, int nth) noexcept nogil:
+    return Operand((<const Source*> sources)[nth].record, (<const Source*> sources)[nth].size)
+
+
 cdef bint _has_memory(Request request, const Operands* operands, Operation operation) noexcept nogil:
     """Whether there is memory for the largest possible result; False if the request is refused."""
-    cdef size_t size = 0
-    cdef int nth, first = 0
-    if operation == _intersection:
-        for nth in range(1, operands.count):
-            if operands.sources[nth].size < operands.sources[first].size:
-                first = nth
-    for nth in range(first, operands.count if operation == _union else first + 1):
-        record = operands.sources[nth].record
-        if record != NULL:
-            size += value_bytes(record) + big_bytes(record) + MEMBER_BYTES * operands.sources[nth].size
-    return request.has_memory(size)
+    return request.has_memory(
+        result_bytes(operands.sources, operands.count, _operand_at, operation == _union, operation == _intersection, MEMBER_BYTES)
+    )
 
 
 cdef int _reply_result(Request request, Operation operation, int options, const char* none) noexcept nogil:

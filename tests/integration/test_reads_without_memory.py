@@ -1,0 +1,191 @@
+"""Reads and deletions work on large values without a copy, or get an error. They never end the node."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from address_space import room_of
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+MB = 1 << 20
+LONG = 40 * MB
+COUNT = ("LIMIT", 0, 0, "TIMEOUT", 0)
+
+
+@pytest.fixture
+def node(ready_node):
+    return ready_node("--save", "")
+
+
+@pytest.fixture
+def call(node):
+    return node.connect().call
+
+
+def short_of_memory(node):
+    node.connect().call("MEMORY", "PURGE")
+    return room_of(node.process.pid, 12 * MB)
+
+
+def index_figure(call, *names: bytes):
+    found = call("FT.INFO", "i")
+    for name in names:
+        found = found[found.index(name) + 1]
+    return found
+
+
+def test_a_phrase_in_a_long_text_and_the_purge_of_its_words(node, call):
+    call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+    call("HSET", "first", "t", "x z " * 200_000)
+    call("HSET", "long", "t", "x " * 4_000_000 + "y z")
+    call("HSET", "last", "t", "x y")
+    with short_of_memory(node):
+        assert call("FT.SEARCH", "i", '"x y"', *COUNT) == [2]
+        assert call("FT.SEARCH", "i", "z x", "SLOP", 0, *COUNT) == [1]
+        call("DEL", "first")
+        wait_until(lambda: index_figure(call, b"num_records") == 4_000_004)
+        assert call("FT.SEARCH", "i", '"x y"', *COUNT) == [2]
+        assert call("FT.SEARCH", "i", '"x z"', *COUNT) == [0]
+
+
+@pytest.mark.parametrize(
+    ("definition", "piece", "count"),
+    [
+        ("SCHEMA t TEXT", "x ", 4_000_000),
+        ("SCHEMA t TEXT", "x", LONG),
+        ("SCHEMA t TAG", "x", LONG),
+        ("SCHEMA t TEXT NOINDEX SORTABLE", "x", LONG),
+        ("FILTER exists(@t) SCHEMA", "x", LONG),
+    ],
+)
+def test_a_key_that_cannot_be_indexed_again_is_a_failure(node, call, definition, piece, count):
+    others = "n NUMERIC v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
+    nearest = ("FT.SEARCH", "i", "*=>[KNN 5 @v $v]", "PARAMS", 2, "v", "1234", "NOCONTENT", "DIALECT", 2)
+    call("FT.CREATE", "i", *definition.split(), *others.split())
+    call("HSET", "long", "t", piece * count, "n", 1, "v", "1234")
+    with short_of_memory(node):
+        assert call("HDEL", "long", "n") == 1
+        call("HSET", "short", "t", "some words", "v", "2345")
+        assert call(*nearest) == [1, b"short"]
+        assert index_figure(call, b"Index Errors", b"indexing failures") == 1
+        assert b"too little memory" in index_figure(call, b"Index Errors", b"last indexing error")
+        wait_until(lambda: index_figure(call, b"num_terms") <= 2)
+    call("HSET", "long", "n", 2)
+    assert call(*nearest)[0] == 2
+
+
+@pytest.mark.parametrize("path", ["$.a", "$.a[*]"])
+def test_a_long_array_is_indexed_wholly_or_not_at_all(node, call, path):
+    call("FT.CREATE", "i", "ON", "JSON", "SCHEMA", path, "AS", "a", "TAG")
+    call("JSON.SET", "k", "$", '{"a":[' + '"x",' * 1_000_000 + '"y"]}')
+    with short_of_memory(node):
+        assert call("JSON.DEL", "k", "$.a[0]") == 1
+        assert call("FT.SEARCH", "i", "*", *COUNT) == [0]
+        assert index_figure(call, b"Index Errors", b"indexing failures") == 1
+
+
+def test_argrep_ignores_case_without_a_copy(node, call):
+    call("ARSET", "k", 0, *("X" * size + "NeedleX" for size in (LONG, *range(65_528, 65_545))))
+    with short_of_memory(node):
+        assert call("ARGREP", "k", "-", "+", "MATCH", "nEEDLE", "NOCASE") == list(range(18))
+        assert call("ARGREP", "k", "-", "+", "MATCH", "needles", "NOCASE") == []
+
+
+@pytest.mark.parametrize(
+    ("start", "piece", "end"),
+    [('"', "x", '"'), ('"é', "x", '"'), ('"', r"\n", '"'), ("[", "0.123456789,", "1]"), ("[", "1,", "1]")],
+)
+def test_a_filter_reads_attributes_in_place(node, call, start, piece, end):
+    value = start + piece * (LONG // len(piece)) + end
+    call("VADD", "k", "VALUES", 1, 1, "e", "SETATTR", f'{{"a":{value},"b":2}}')
+    with short_of_memory(node):
+        assert call("VSIM", "k", "ELE", "e", "FILTER", ".a and .b == 2", "NOTHREAD") == [b"e"]
+
+
+def test_sort_of_a_long_element(node, call):
+    call("RPUSH", "k", "x" * LONG)
+    with short_of_memory(node):
+        assert "converted into double" in str(call("SORT", "k"))
+        for options in ("BY w*", "BY nosort GET w*", "BY nosort GET w* STORE new"):
+            assert str(call("SORT", "k", *options.split())).startswith("OOM")
+        assert call("DBSIZE") == 1
+
+
+def test_a_difference_of_many_large_sets(node, call):
+    call("EVAL", "for i = 1, 3e5 do redis.call('SADD', 'a', i) redis.call('SADD', 'b', i % 1e5) end", 0)
+    with short_of_memory(node):
+        assert str(call("SDIFF", "a", *"b" * 20)).startswith("OOM")
+        assert call("SDIFF", "b", "a") == [b"0"]
+
+
+def test_an_intersection_of_many_small_sets(node, call):
+    call("SADD", "k", *(f"m{number}" for number in range(128)))
+    with short_of_memory(node):
+        assert call("SINTERCARD", 8000, *"k" * 8000, "LIMIT", 5) == 5
+
+
+def test_a_long_field_whose_expiry_stays_needs_no_room(node, call):
+    call("HSET", "k", "f", bytes(LONG))
+    with short_of_memory(node):
+        assert call("HPERSIST", "k", "FIELDS", 1, "f") == [-1]
+        assert call("HEXPIRE", "k", 999, "XX", "FIELDS", 1, "f") == [0]
+
+
+def test_a_script_encodes_too_much(node, call):
+    script = "local s, t = ('v'):rep(1e5), {} for i = 1, ARGV[1] do t[i] = s end return #cjson.encode(t)"
+    size = call("EVAL", script, 0, 1)
+    with short_of_memory(node):
+        assert "not enough memory" in str(call("EVAL", script, 0, 400))
+        assert call("EVAL", script, 0, 1) == size
+
+
+@pytest.mark.parametrize("members", [1, 200])
+def test_a_long_member_takes_the_place_of_a_deleted_one(node, call, members):
+    pairs, position = [(f"m{number}", number) for number in range(members)], members // 2
+    call("JSON.SET", "k", "$", json.dumps({"in": dict(pairs) | {"long": "x" * LONG}}))
+    with short_of_memory(node):
+        assert call("JSON.DEL", "k", f"$.in.m{position}") == 1
+    pairs[position] = "long", "x" * LONG
+    is_equal = list(json.loads(call("JSON.GET", "k", ".in")).items()) == pairs
+    assert is_equal
+    assert call("JSON.DEL", "k", "$.in.long") == 1
+    assert call("MEMORY", "USAGE", "k") < 10_000
+
+
+def test_a_long_sort_key_or_group(node, call):
+    call("FT.CREATE", "i", "SCHEMA", "t", "TEXT", "SORTABLE")
+    call("HSET", "k", "t", "x" * LONG)
+    call("TS.CREATE", "series", "LABELS", "a", 1, "b", "x" * LONG)
+    with short_of_memory(node):
+        for request in (
+            "FT.SEARCH i * SORTBY t NOCONTENT",
+            "FT.SEARCH i xx* NOCONTENT",
+            "TS.MRANGE - + FILTER a=1 GROUPBY b REDUCE sum",
+        ):
+            assert str(call(*request.split())).startswith("OOM"), request
+
+
+def test_a_large_chunk_of_a_time_series(node, call):
+    call("TS.CREATE", "k", "CHUNK_SIZE", MB, "LABELS", "a", 1)
+    call("TS.ADD", "short", 1, 1, "CHUNK_SIZE", MB)
+    call("EVAL", "for i = 1, 1e5 do redis.call('TS.ADD', 'k', i, 1) end", 0)
+    with short_of_memory(node):
+        for request in ("RANGE k 1 2", "INFO k", "DEL k 1 2", "MRANGE 1 2 FILTER a=1 GROUPBY a REDUCE sum"):
+            assert str(call(*f"TS.{request}".split())).startswith("OOM"), request
+        assert call("TS.GET", "k")[0] == 100_000
+        assert call("TS.DEL", "short", 1, 2) == 1
+
+
+def test_a_high_count(node, call):
+    fill = """for i = 1, 4e5 do redis.call('HSET', 'h', i, 1) end
+        for i = 1, 6e4 do redis.call('FT.SUGADD', 's', 'a' .. i, 1) end
+        for i = 1, 4e4 do redis.call('VADD', 'v', 'VALUES', 2, i, i % 77, i, 'M', 4, 'EF', 4) end"""
+    call("EVAL", fill, 0)
+    with short_of_memory(node):
+        for request in ("HRANDFIELD h", "FT.SUGGET s a MAX", "VSIM v ELE 1 COUNT"):
+            assert str(call(*request.split(), 70_000)).startswith("OOM not enough memory"), request
+            assert len(call(*request.split(), 1)) == 1
