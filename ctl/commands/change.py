@@ -76,6 +76,7 @@ class ChangeOptions:
     connect: Callable[[], Deployment] | None = None
     ignore_maxmemory: bool = False
     journal: str | None = None
+    accept_data: bool = False
 
     @classmethod
     def of(cls, options: dict[str, Any]) -> ChangeOptions:
@@ -100,6 +101,7 @@ class ChangeOptions:
             connect,
             options.get("ignore_maxmemory", False),
             options.get("journal"),
+            options.get("accept_data", False),
         )
 
     def document(self, snapshot: ClusterSnapshot) -> dict[str, json_output.Json]:
@@ -119,6 +121,7 @@ class ChangeOptions:
             connect=self.connect,
             ignore_maxmemory=self.ignore_maxmemory,
             compare=replica_comparison(),
+            accept_data=self.accept_data,
         )
 
 
@@ -137,6 +140,11 @@ def plan_options(function: Decorated) -> Decorated:
 def journal_option(function: Decorated) -> Decorated:
     text = "File name of the change's journal, if several are unfinished."
     return click.option("--journal", metavar="NAME", help=text)(function)
+
+
+def accept_data_option(function: Decorated) -> Decorated:
+    text = "After an upgrade has stopped for missing data, go on with what that node has now."
+    return click.option("--accept-data", is_flag=True, help=text)(function)
 
 
 def timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import ChangeOptions, journal_option, run_and_report, run_options
+from ctl.commands.change import ChangeOptions, accept_data_option, journal_option, run_and_report, run_options
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.commands.unfinished import find_unfinished, nothing_unfinished, with_journal_passwords
 from ctl.execute.change import resume
@@ -17,6 +17,7 @@ from ctl.render.console import stderr
 @click.command("resume", cls=Verb, example="ctl cluster resume")
 @journal_option
 @maxmemory_option
+@accept_data_option
 @run_options
 def command(**options: Any) -> None:
     """Finish an interrupted change.

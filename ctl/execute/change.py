@@ -87,6 +87,7 @@ class ChangeTarget:
     connect: Callable[[], Deployment] | None = None
     ignore_maxmemory: bool = False
     compare: CompareReplica | None = None
+    accept_data: bool = False
 
     def deployment(self) -> Deployment:
         """The connections to the cluster, for use in `async with`."""
@@ -302,6 +303,7 @@ async def locked_context(
                 lock=lock,
                 secrets=where.secrets,
                 ignore_maxmemory=where.ignore_maxmemory,
+                accept_data=where.accept_data,
                 renew_ids=change.verb == "remove-node",
             )
 

@@ -38,6 +38,7 @@ class ChangeContext:
     failovers and restarts. `former` maps node ids to the server that they ran before their restart.
     `secrets` are passwords that ctl was given. `marks` has a client id for each node, taken just after it got
     a new password. With `ignore_maxmemory`, nodes are given data even if they have no capacity for it.
+    With `accept_data`, an upgrade goes on with a node that an earlier run found to lack data.
     `joins_replica` says that a node which joins becomes a replica next.
     With `renew_ids`, a removed node gets a new id, since the members refuse its old one for a minute,
     and running verbs would take its next cluster for this one.
@@ -63,6 +64,7 @@ class ChangeContext:
     lock: Lock | None = None
     secrets: tuple[str, ...] = ()
     ignore_maxmemory: bool = False
+    accept_data: bool = False
     joins_replica: bool = False
     renew_ids: bool = False
     delete_first: bool = False

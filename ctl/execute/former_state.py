@@ -17,8 +17,8 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.flushes import read_info
-from ctl.execute.local.cluster import READY_EVERY_S
-from ctl.execute.local.node_files import loaded_file
+from ctl.execute.local.cluster import READY_EVERY_S, LocalCluster
+from ctl.execute.local.node_files import FormerFiles, loaded_file
 from ctl.execute.restart import run_id_of
 from ctl.execute.settings import readable_settings
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
@@ -34,6 +34,10 @@ from node.resp.client import LinkError, ReplyError
 _LIMITS = ("maxmemory", "maxmemory-policy")
 _NO_SETTINGS = ("requirepass", "cluster-last-backup", "cluster-archived-until")
 """The default user's rules override the first, and ctl keeps times in the others."""
+
+
+class MissingDataError(CtlError):
+    """A restarted node may lack data that its files still have."""
 
 
 async def add_unsaved_users(fleet: Fleet, node: Address, server: str, users: Users) -> list[str]:
@@ -81,7 +85,7 @@ def changed_settings(before: Mapping[str, str], now: Mapping[str, str]) -> list[
 def require_same_file(node: str, written: str, loaded: str, then: str) -> None:
     """Raises CtlError unless the node has loaded the file that it wrote before its restart."""
     if loaded != written:
-        raise CtlError(
+        raise MissingDataError(
             f"{node} restarted with the {loaded} instead of its {written}, and may lack data",
             f"Stop its clients and copy the {written} now: a save or CONFIG SET may overwrite it. "
             "If data is missing, start the node from that copy, with its former settings. "
@@ -117,7 +121,7 @@ def require_same_data(
 ) -> None:
     """Raises CtlError if its restart may have cost a shard's only node data, or may cost the next one.
 
-    It `was_limited` if `prevent_evictions` has stepped in.
+    It `was_limited` if `prevent_evictions` has stepped in. The first case is a MissingDataError.
     """
     files = [loaded_file([*each.items()]) for each in (former.values, now)]
     has_moved = former.values.get("dir") != now.get("dir")
@@ -128,19 +132,20 @@ def require_same_data(
     remedy = f"the files of all nodes match their running settings, and {then}."
     is_changed = was_limited or {*_LIMITS} & {*changed_settings(former.values, now)}
     if is_changed and int(view.info.get("evicted_keys", 0)):
-        raise CtlError(
+        raise MissingDataError(
             f"{text}, and has evicted keys",
-            "Copy its data files now, and start it from that copy with its former settings. "
-            f"Then make {remedy}",
+            "Copy its data files now, and restore its limits with CONFIG SET. `ctl cluster import COPY "
+            "--skip-existing` brings the keys back from a kept copy or the snapshot; its own AOF has the "
+            f"evictions too. Then make {remedy}",
         )
-    if was_limited:
-        raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
     if shortfall:
-        raise CtlError(
+        raise MissingDataError(
             f"{view.address} restarted with {shortfall}, and may lack data",
             "Unless they have expired or been deleted, restore them, and make the command keep the data "
             f"files. Then {then}.",
         )
+    if was_limited:
+        raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
 
 
 def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool = False) -> str:
@@ -191,14 +196,22 @@ async def _restore_settings(fleet: Fleet, node: Address, before: Mapping[str, st
 class StateKeeper:
     """Checks restarts that should change nothing, and if it `restores`, gives users and settings back.
 
-    `only_copies` has, by node ID, the earlier views of the primaries without a replica. The methods raise
-    CtlError.
+    `only_copies` has, by node ID, the earlier views of the primaries without a replica. If one of them loses
+    keys and belongs to the `local` cluster, its files are kept. The methods raise CtlError.
     """
 
     def __init__(
-        self, fleet: Fleet, everybody: Sequence[Address], on_note: Callable[[str], None], *, restores: bool
+        self,
+        fleet: Fleet,
+        everybody: Sequence[Address],
+        on_note: Callable[[str], None],
+        local: LocalCluster | None,
+        *,
+        restores: bool,
     ) -> None:
         self._fleet, self._everybody, self._on_note, self._restores = fleet, everybody, on_note, restores
+        self._confs = {local.address(node): local.conf_path(node) for node in local.servers} if local else {}
+        self._files: dict[Address, FormerFiles] = {}
         self.only_copies: dict[str, NodeView] = {}
         self._former: dict[Member, tuple[FormerUsers, dict[str, str]]] = {}
 
@@ -209,6 +222,8 @@ class StateKeeper:
         own = await users_of(self._fleet, member.address) or {}
         users = FormerUsers(await run_id_of(self._fleet, member), own, shared(await self._others(member))[0])
         self._former[member] = users, await self._settings(member.address)
+        if conf := self._confs.get(member.address):
+            self._files[member.address] = FormerFiles(conf)
 
     async def restore(self, timeout_s: float) -> None:
         """Waits for each recorded node, and restores it if it has restarted."""
@@ -245,7 +260,12 @@ class StateKeeper:
         with trio.move_on_after(timeout_s):
             while (info := await read_info(self._fleet, node)).get("loading") != "0":
                 await trio.sleep(READY_EVERY_S)
-            require_same_data(replace(before, info=info), former, now, "try again")
+            try:
+                require_same_data(replace(before, info=info), former, now, "try again")
+            except MissingDataError:
+                if node in self._files and (note := self._files[node].keep(str(node))):
+                    self._on_note(note)
+                raise
             return
         raise CtlError(f"after {timeout_s:g} s {node} has not loaded its data; check its keys and settings")
 

@@ -6,7 +6,7 @@ Each line is a JSON document, written and fsync'd before the action that it name
     {"kind": "begin", "step": 3}                    before a step
     {"kind": "slots", "step": 3, "slots": […]}      before a group of slots is opened
     {"kind": "users", "step": 3, "own": {…}, …}     before a command restarts a node; see `FormerUsers`
-    {"kind": "settings", "step": 3, "values": …}    likewise; again without values once they are checked
+    {"kind": "settings", "step": 3, "values": …}    likewise; again without values once the check has passed
     {"kind": "done", "step": 3}                     all nodes agree on the step's result
     {"kind": "direction", "word": "rollback"}       from here on the steps are undone
 
@@ -334,8 +334,8 @@ def _settings(records: Iterable[Mapping[str, Json]]) -> dict[int, FormerSettings
     for record in records:
         match record:
             case {"kind": "settings", "step": int(step), "values": dict(values), "info": dict(info)}:
-                texts = ({name: str(text) for name, text in each.items()} for each in (values, info))
-                found[step] = FormerSettings(*texts)
+                before, seen = ({name: str(text) for name, text in each.items()} for each in (values, info))
+                found[step] = FormerSettings(before, seen, str(record.get("failed_run_id", "")))
             case {"kind": "settings" | "done", "step": int(step)}:
                 found.pop(step, None)
     return found

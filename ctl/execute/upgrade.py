@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from typing import NoReturn
 
 import trio
@@ -24,6 +23,7 @@ from ctl.execute.aof import NoAofError, await_aof
 from ctl.execute.context import ChangeContext
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.former_state import (
+    MissingDataError,
     add_unsaved_users,
     data_settings,
     former_values,
@@ -37,10 +37,9 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_files import (
     DATA_NAMES,
     DataFiles,
+    FormerFiles,
     data_files,
-    keep_copy,
     loaded_file,
-    loaded_path,
     read_directives,
     require_loaded,
     save_data,
@@ -137,9 +136,7 @@ class _NodeUpgrade:
         if member is None:
             raise CtlError(f"{self._name} is no longer a member", "Make the plan again.")
         if member.view is not None:
-            former = self._context.recorded_settings
-            if former and former.info.get("run_id") != member.view.info.get("run_id"):
-                await self._check_settings(former, snapshot)
+            await self._check_earlier_restart(member.view, snapshot)
             if self._has_it(member):
                 after = await self._until_believed(BusContact(self._step.node))
                 if self._context.recorded_users:
@@ -166,9 +163,9 @@ class _NodeUpgrade:
         context, seen = self._context, self._context.interruption
         only_copy = None
         if self._step.server and member.view and without_replica(snapshot, [member]):
-            only_copy = FormerSettings(
-                await data_settings(context.fleet, member.view.address), member.view.info
-            )
+            cluster, node = self._local()
+            former = FormerSettings(await self._settings(member), {**member.view.info})
+            only_copy = former, FormerFiles(cluster.conf_path(node))
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
         ):
@@ -179,20 +176,43 @@ class _NodeUpgrade:
             local.update(cluster, lambda now: now.seen(servers_of(after)))
         self._context.former[self._step.node] = member.server or self._step.before
         if only_copy and (restarted := after.member(member.node_id)) and (view := restarted.view):
-            await self._require_local_data(view, only_copy)
+            await self._require_local_data(view, *only_copy)
 
-    async def _require_local_data(self, view: NodeView, former: FormerSettings) -> None:
-        """Keeps the snapshot if keys are missing, since `resume` and `rollback` would save over it."""
+    async def _require_local_data(self, view: NodeView, former: FormerSettings, files: FormerFiles) -> None:
+        """Keeps the files if keys are missing, since `resume` and `rollback` would save over them."""
         settings = await data_settings(self._context.fleet, view.address)
         try:
             require_same_data(view, former, settings, "resume")
-        except CtlError:
-            cluster, node = self._local()
-            with suppress(CtlError):  # the missing keys matter more
-                kind, path = loaded_path(cluster.conf_path(node))
-                if kind == "snapshot" and path.exists():
-                    self._context.note(f"The snapshot of {self._name} is kept as {keep_copy(path)}.")
+        except MissingDataError as error:
+            if not (note := await trio.to_thread.run_sync(files.keep, self._name)):
+                self._stop_for(error, view, former)
+            self._context.note(note)
             raise
+
+    def _stop_for(self, error: MissingDataError, view: NodeView, former: FormerSettings) -> NoReturn:
+        """Also keeps later runs from restarting this process."""
+        self._record(former._replace(failed_run_id=view.info.get("run_id", "")))
+        raise CtlError(error.text, f"{error.hint} Add --accept-data unless you have restarted it.") from error
+
+    def _record(self, former: FormerSettings) -> None:
+        public = {name: value for name, value in former.values.items() if not SECRET.fullmatch(name)}
+        self._context.record_settings(former._replace(values=public))
+
+    async def _check_earlier_restart(self, view: NodeView, snapshot: ClusterSnapshot) -> None:
+        """Makes the checks that an earlier run has missed or failed."""
+        former, run_id = self._context.recorded_settings, view.info.get("run_id")
+        if former is None or run_id == former.info.get("run_id"):
+            return
+        if run_id != former.failed_run_id:
+            await self._check_settings(former, snapshot)
+        elif self._context.accept_data:
+            self._context.record_settings(None)
+        else:
+            raise CtlError(
+                f"{self._name} may lack data since its restart, and another one may overwrite its files",
+                "Copy its data files, and restore what is missing. Then resume or roll back with "
+                "--accept-data, which goes on with the data that it has.",
+            )
 
     def _has_it(self, member: Member) -> bool:
         """Whether an interrupted run has already upgraded this node.
@@ -411,8 +431,7 @@ class _NodeUpgrade:
         former, was_limited = context.recorded_settings, False
         if member.view is not None:
             former = FormerSettings(await self._settings(member), {**member.view.info})
-            public = {name: value for name, value in former.values.items() if not SECRET.fullmatch(name)}
-            context.record_settings(former._replace(values=public))
+            self._record(former)
 
         async def guard(former: FormerSettings) -> None:
             """Runs beside the command, which may return only after the node has loaded and evicted."""
@@ -441,23 +460,30 @@ class _NodeUpgrade:
     async def _check_settings(
         self, former: FormerSettings, snapshot: ClusterSnapshot, *, was_limited: bool = False
     ) -> None:
-        """Reports what a restart has changed, once. A lost setting looks like an edit, so it stays."""
+        """Reports what a restart has changed. A lost setting looks like an edit, so it stays."""
         member = snapshot.member(self._step.node)
         assert member is not None, "it has answered"
         assert member.view is not None, "it has answered"
         is_alone = without_replica(snapshot, [member])
         now = await self._settings(member) or (await self._persistence(snapshot) if is_alone else {})
-        self._context.record_settings(None)
         if values := former_values(member.view, former, now):
             self._context.note(
                 f"{self._name} restarted with other settings. If that was not intended, "
                 f"`ctl cluster set-config` restores what it had: {values}."
             )
-        if is_alone:
-            require_same_data(member.view, former, now, "resume", was_limited=was_limited)
+        try:
+            if is_alone:
+                require_same_data(member.view, former, now, "resume", was_limited=was_limited)
+        except MissingDataError as error:
+            self._stop_for(error, member.view, former)
+        self._context.record_settings(None)
 
     async def _settings(self, member: Member) -> dict[str, str]:
-        return await readable_settings(self._context.fleet, member.view.address, "*") if member.view else {}
+        assert member.view is not None, "it has answered"
+        fleet, node = self._context.fleet, member.view.address
+        return await (
+            data_settings(fleet, node) if self._step.server else readable_settings(fleet, node, "*")
+        )
 
     async def _persistence(self, snapshot: ClusterSnapshot) -> dict[str, str]:
         settings = await current_settings(self._context.fleet, snapshot, (*PERSISTENCE, *DATA_NAMES))

@@ -154,10 +154,14 @@ class FormerUsers(NamedTuple):
 
 
 class FormerSettings(NamedTuple):
-    """A node's settings and INFO before a command restarts it."""
+    """A node's settings and INFO before a command restarts it.
+
+    `failed_run_id` names the process that was then found to lack data.
+    """
 
     values: Mapping[str, str]
     info: Mapping[str, str]
+    failed_run_id: str = ""
 
 
 def plan_upgrade(

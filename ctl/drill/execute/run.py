@@ -112,7 +112,9 @@ class DrillRunner:
         self._replacement = self._make_replacement() if drill.kind == "replace-nodes" else None
         is_local = opts.cluster and all(each.address in opts.cluster.addresses for each in drill.victims)
         is_unsaved = opts.commands[0] and not (is_local or self._replacement)
-        self._keeper = StateKeeper(fleet, self._addresses, self._note, restores=bool(is_unsaved))
+        self._keeper = StateKeeper(
+            fleet, self._addresses, self._note, opts.cluster, restores=bool(is_unsaved)
+        )
         self._fault = self._replacement or self._make_fault()
         # A destroyed node takes its log with it.
         self._logs = LogCollector(opts.cluster) if opts.cluster and not self._replacement else None

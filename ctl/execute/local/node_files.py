@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
@@ -152,7 +153,7 @@ def keep_copy(path: Path, folder: Path | None = None) -> Path:
 
     Hard links suffice, because a full sync writes new files. Repeated starts share one copy.
     """
-    kept = (folder or path.parent) / f"kept-{datetime.now():%Y%m%dT%H%M%S.%f}-{path.name}"
+    kept = (folder or path.parent) / _kept_name(path)
     try:
         for earlier in kept.parent.glob("kept-*"):
             if _inodes(earlier) == _inodes(path):
@@ -164,6 +165,45 @@ def keep_copy(path: Path, folder: Path | None = None) -> Path:
     except OSError as error:
         raise CtlError(f"cannot keep a copy of {path}: {error}") from error
     return kept
+
+
+def _kept_name(path: Path) -> str:
+    return f"kept-{datetime.now():%Y%m%dT%H%M%S.%f}-{path.name}"
+
+
+class FormerFiles:
+    """The data files of a node that is about to restart. The constructor raises CtlError.
+
+    The next process appends its evictions to the AOF, so a copy must end where that ends now.
+    """
+
+    def __init__(self, conf: Path) -> None:
+        self._snapshot, (kind, self._loaded) = data_paths(conf)[0], loaded_path(conf)
+        self._aof_sizes: dict[Path, int] = {}
+        with suppress(OSError):
+            if kind == "AOF":
+                self._aof_sizes = {file: file.stat().st_size for file in files_in(self._loaded)}
+
+    def keep(self, node: str) -> str:
+        """Keeps what the node has loaded. Returns a note on that copy; empty if there is none."""
+        kept = self._keep_aof() if self._aof_sizes else None
+        with suppress(CtlError):
+            if kept is None and self._snapshot.exists():
+                kept = keep_copy(self._snapshot)
+        return f"The earlier data of {node} is kept as {kept}." if kept else ""
+
+    def _keep_aof(self) -> Path | None:
+        """None if a rewrite has replaced the files, or there is no room."""
+        kept = self._loaded.with_name(_kept_name(self._loaded))
+        try:
+            kept.mkdir(mode=0o750)
+            for file, size_bytes in self._aof_sizes.items():
+                copy = Path(shutil.copy(file, kept))
+                os.truncate(copy, min(size_bytes, copy.stat().st_size))
+        except OSError:
+            shutil.rmtree(kept, ignore_errors=True)
+            return None
+        return kept if self._loaded.is_dir() else kept / self._loaded.name
 
 
 def _inodes(path: Path) -> set[int]:

@@ -6,11 +6,14 @@ import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
+from redis import RedisError
 
 from programs import program
 from small_clusters import Create, send
+from waiting import wait_until
 
 SERVER = "redis-8/redis-server"
 pytestmark = [pytest.mark.extended, pytest.mark.needs(SERVER)]
@@ -65,11 +68,33 @@ def test_the_limit_is_restored_while_the_node_loads(upgrade: Upgrade, port: int)
     assert len(send(port, "KEYS [0-9]*")) == 1000
 
 
-def test_resume_reports_another_data_file_once(ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path) -> None:
+def test_resume_reports_another_data_file(ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path) -> None:
     upgrade("--dbfilename other.rdb", f"! mkdir {tmp_path}/failed")
     resume = ("resume", f"--addr=127.0.0.1:{port}", "--yes")
     assert "instead of its snapshot" in ctl(*resume, status=1)
-    ctl(*resume)
+    ctl(*resume, "--accept-data")
+
+
+@pytest.mark.parametrize("remedy", ["import", "restart"])
+def test_a_node_that_has_evicted_is_not_restarted_again(
+    ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, remedy: str
+) -> None:
+    send(port, "SETRANGE large 10000000 x")
+    home, where = ctl.directory / str(port), (f"--addr=127.0.0.1:{port}", "--yes")
+    monkeypatch.setattr("ctl.execute.upgrade.prevent_evictions", AsyncMock(return_value=False))  # too late
+    assert "has evicted keys" in upgrade(f"$(mkdir {tmp_path}/once && echo {SMALL})")
+    send(port, "CONFIG SET maxmemory 0 maxmemory-policy noeviction")
+    for verb in ("resume", "rollback"):
+        assert "--accept-data" in ctl(verb, *where, status=1)
+    if remedy == "import":
+        ctl("import", str(home / "dump.rdb"), "--skip-existing", *where)
+        ctl("rollback", "--accept-data", *where)
+    else:
+        subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=True)
+        subprocess.run([program(SERVER), home / "node.conf", "--daemonize", "yes"], check=True)
+        wait_until(lambda: send(port, "EXISTS large"), not_yet=(RedisError,))
+        ctl("resume", *where)
+    assert send(port, "EXISTS large")
 
 
 @pytest.mark.parametrize("ttl", ["PERSIST a", "EXPIRE a 86400"])

@@ -8,17 +8,19 @@ import subprocess
 from typing import Any
 
 import pytest
-from redis import Redis
+from redis import Redis, RedisError
 
 from ctl.drill.execute.run import DrillRunner
 from programs import program
 from small_clusters import Create, send
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
 KILL = ("kill", "--duration", "0.1", *BRIEFLY)
 ROLLING = ("restart-rolling", *BRIEFLY)
+UPGRADE = ("upgrade", "--allow-outage", "--yes")
 
 
 @pytest.fixture
@@ -43,15 +45,20 @@ def test_a_lost_data_file_fails_the_drill(
     assert "0 of its 3 keys" in " ".join(said.split())
 
 
-@pytest.mark.parametrize("verb", [ROLLING, ("upgrade", "--allow-outage", "--yes")])
+@pytest.mark.parametrize(("verb", "appendonly"), [(ROLLING, "no"), (UPGRADE, "no"), (UPGRADE, "yes")])
 def test_an_edit_that_evicts_keys_stops_the_restarts(
-    verb: tuple[str, ...], ctl: Any, drill: Any, create: Create, redis_server_path: str
+    verb: tuple[str, ...], appendonly: str, ctl: Any, drill: Any, create: Create, redis_server_path: str
 ) -> None:
-    port = create(1, 0, "--server", redis_server_path)
+    port = create(1, 0, "--server", redis_server_path, f"--node-option=appendonly={appendonly}")
     send(port, "SETRANGE large 10000000 x")
     with (ctl.directory / str(port) / "node.conf").open("a") as conf:
         conf.write("maxmemory 8mb\nmaxmemory-policy allkeys-lru\n")
     assert "has evicted keys" in (drill if verb is ROLLING else ctl)(*verb, status=1)
+    send(port, "CONFIG SET maxmemory 0", "SAVE")
+    wait_until(lambda: send(port, "SET b served"), not_yet=(RedisError,))
+    [kept] = ctl.directory.glob("*/kept-*")
+    ctl("import", str(kept), "--skip-existing", "--yes")
+    assert send(port, "EXISTS large")
 
 
 def test_a_victim_that_was_promoted_during_the_question_is_spared(
