@@ -124,7 +124,10 @@ async def protect_replicas(
 async def _is_overtaken(
     cluster: LocalCluster, node: LocalNode, starting: Sequence[LocalNode], fleet: Fleet
 ) -> bool:
-    """Whether a stopped node will follow a new primary whose history lacks its position, if that is known."""
+    """Whether a stopped node will follow a new primary whose history lacks its position.
+
+    An AOF has none after a crash, and may hold writes that were never replicated.
+    """
     if node.is_sentinel or not cluster.has_files(node):
         return False
     name = await _primary_name(cluster, node, fleet)
@@ -140,7 +143,7 @@ async def _is_overtaken(
         own, new = await _data(cluster, node, fleet), await _data(cluster, other, fleet)
         if math.isinf(own.offset) and (final := final_position(cluster, node)):
             own = own._replace(history=((final["master_replid"], int(final["master_repl_offset"])),))
-        if own.history and not new.contains(own):
+        if (own.history or (math.isinf(own.offset) and not node.running)) and not new.contains(own):
             return await _is_protected(cluster, node, new, fleet, will_run=True)
     return False
 
