@@ -184,7 +184,7 @@ def propose(opts: ChangeOptions, change: Change) -> None:
         _nothing(change, as_json=opts.as_json)
     elif opts.dry_run or opts.out is not None:
         if opts.dry_run:
-            run(lambda: require_lockable(opts.location))
+            run(lambda: require_lockable(opts.location, change))
             require_may_begin(change, opts)
             if change.restarts:
                 change = _with_compared_replicas(change, opts)

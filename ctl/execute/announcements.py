@@ -45,6 +45,10 @@ class Announcer:
             await self._fleet.disconnect(node)
         return problem
 
+    def move_to(self, nodes: Iterable[Address]) -> None:
+        """Names the nodes for the next renewals."""
+        self._nodes = frozenset(nodes)
+
     async def keep(self) -> None:
         """Renews the lease until the task is cancelled."""
         while True:

@@ -96,9 +96,9 @@ async def read_status(fleet: Fleet, snapshot: ClusterSnapshot) -> AutopilotStatu
     return AutopilotStatus(reports, record if record and record.paused else None)
 
 
-async def read_holds(fleet: Fleet, nodes: Iterable[Address]) -> set[Hold]:
+async def read_holds(fleet: Fleet, nodes: Iterable[Address], topic: str = HOLDS) -> set[Hold]:
     """The holds that are announced on these nodes. Raises CtlError if none of them can tell."""
-    holds = await _ask(nodes, partial(announcements_at, fleet, topic=HOLDS))
+    holds = await _ask(nodes, partial(announcements_at, fleet, topic=topic))
     holds.require("tell whether a drill is running")
     return set(filter(None, (parse_hold(text) for texts in holds.results.values() for text in texts)))
 

@@ -26,6 +26,7 @@ from ctl.execute import steps
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.default_user import password_rules
 from ctl.execute.deployment import Deployment
+from ctl.execute.drill_lock import require_no_drill
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, read, unfinished
 from ctl.execute.local.cluster import LocalCluster
@@ -259,11 +260,13 @@ def _left(found: UnfinishedChange, direction: str) -> list[Step]:
     return [found.change.steps[number] for number in numbers]
 
 
-async def require_lockable(where: ChangeTarget) -> None:
+async def require_lockable(where: ChangeTarget, change: Change | None = None) -> None:
     """Raises what `locked_context` would raise, but writes nothing."""
     async with where.deployment() as deployment:
         snapshot = await deployment.look(where.seeds)
         await require_unlocked(deployment.fleet, deployment.lockable(snapshot), len(snapshot.views))
+        if change is not None:
+            await require_no_drill(deployment.fleet, snapshot, change)
 
 
 @asynccontextmanager
@@ -287,6 +290,7 @@ async def locked_context(
         async with locked(
             where.credentials, lockable, change.verb, say, node_count=len(seeds), outage_s=outage_s
         ) as lock:
+            await require_no_drill(deployment.fleet, snapshot, change)
             yield ChangeContext(
                 deployment=deployment,
                 seeds=seeds,

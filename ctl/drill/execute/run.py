@@ -35,6 +35,7 @@ from ctl.errors import CtlError, StoppedByUserError
 from ctl.execute.aof import await_aof
 from ctl.execute.autopilot_status import holding_autopilot
 from ctl.execute.change import ChangeTarget
+from ctl.execute.drill_lock import DrillLock, drill_lock
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.former_state import StateKeeper, shortfall_of
 from ctl.execute.gather import gather
@@ -91,10 +92,17 @@ class DrillRunner:
     """One drill."""
 
     def __init__(
-        self, drill: Drill, opts: DrillOptions, records: DrillRecords, fleet: Fleet, on_event: OnEvent
+        self,
+        drill: Drill,
+        opts: DrillOptions,
+        records: DrillRecords,
+        fleet: Fleet,
+        on_event: OnEvent,
+        *,
+        lock: DrillLock,
     ) -> None:
         self._drill, self._opts, self._fleet, self._on_event = drill, opts, fleet, on_event
-        self._records = records
+        self._records, self._lock = records, lock
         self._doubts: list[str] = []
         self._interrupted = trio.Event()
         self._fault_at_s = 0.0  # Unix time, as in logs
@@ -128,11 +136,16 @@ class DrillRunner:
 
     async def check(self) -> None:
         """Raises CtlError if the fault cannot be injected, or may promote a replica that lacks data."""
+        await self._take_lock()
         await self._fault.check()
         opts, snapshot = self._opts, self._drill.snapshot
         shards = {member.node_id for member in self._drill.victims}
         check = SuccessorCheck(opts.compare, opts.credentials, opts.recover_timeout_s, self._keep_notes)
         await check.require(snapshot, [each for each in snapshot.replicas if each.line.primary_id in shards])
+
+    async def _take_lock(self) -> None:
+        if self._drill.kind != "slow-disk":  # that one only delays writes
+            await self._lock.take(self._drill.snapshot)
 
     def _keep_notes(self, event: Event) -> None:
         if isinstance(event, Note):
@@ -209,6 +222,7 @@ class DrillRunner:
             await self._require_health()
             if restarts:
                 await self._require_same_slots(primaries)
+        await self._take_lock()  # an upgrade is without its own while it restarts the key's node
         if self._interrupted.is_set():
             raise KeyboardInterrupt
         if not self._drill.outline.is_rolling:
@@ -477,6 +491,7 @@ class DrillRunner:
 
     def _follow_members(self, members: Sequence[Member]) -> None:
         self._names |= {member.node_id: member.name for member in members}
+        self._lock.follow([member.address for member in members if member.address])
         for group in self._groups:
             group.use_seeds(member.address for member in members if member.address)
 
@@ -555,8 +570,8 @@ async def run_drill(
     Raises CtlError; KeyboardInterrupt when it was interrupted before the fault, or twice.
     """
     records = DrillRecords(_setup(drill, opts))
-    async with Fleet(opts.credentials) as fleet, _autopilot(drill, opts, on_event):
-        run = DrillRunner(drill, opts, records, fleet, on_event)
+    async with Fleet(opts.credentials) as fleet, drill_lock(fleet) as lock, _autopilot(drill, opts, on_event):
+        run = DrillRunner(drill, opts, records, fleet, on_event, lock=lock)
         await run.check()
         if opts.history is None:
             await run.run()

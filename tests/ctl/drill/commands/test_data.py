@@ -5,12 +5,16 @@ from __future__ import annotations
 import resource
 import secrets
 import subprocess
+import sys
+from itertools import count
 from typing import Any
 
 import pytest
+import trio
 from redis import Redis, RedisError
 
 from ctl.drill.execute.run import DrillRunner
+from ctl.execute.lock import KEY, Lease, LockKey, LockOwner
 from programs import program
 from small_clusters import Create, send
 from waiting import wait_until
@@ -122,3 +126,40 @@ def test_a_rollback_leaves_the_snapshot_with_the_evicted_keys(
     ctl("rollback", "--yes")
     [kept] = ctl.directory.glob("*/kept-*")
     assert b"large" in kept.read_bytes()
+
+
+@pytest.mark.parametrize(("verb", "status"), [("reshard", 1), ("import", 0)])
+def test_a_drill_does_not_start_during_a_change(
+    drill: Any, create: Create, monkeypatch: pytest.MonkeyPatch, verb: str, status: int
+) -> None:
+    with Redis(port=create(1, 0)) as client:
+        client.set(KEY, LockOwner.me(verb).value(), ex=3600)
+    lease, seconds = LockKey.lease, count(4000, 1000)
+
+    async def renewed(key: LockKey) -> Lease | None:
+        await key.call("EXPIRE", next(seconds))
+        return await lease(key)
+
+    monkeypatch.setattr(LockKey, "lease", renewed)
+    assert (f"running here: {verb}" in drill(*KILL, status=status)) == bool(status)
+
+
+def test_only_repairs_start_during_a_drill(
+    ctl: Any, drill: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port, said = create(2, 0), []
+
+    async def others(_: DrillRunner) -> None:
+        for verb in (
+            f"cluster reshard --from {port} --to {port + 1} --slots 1",
+            "cluster upgrade --allow-outage --dry-run",
+            "drill kill --duration 0.1",
+            "cluster set-config timeout 77",
+        ):
+            command = [sys.executable, "-m", "ctl.cli", *verb.split(), "--yes", f"--dir={ctl.directory}"]
+            said.append((await trio.run_process(command, capture_stderr=True, check=False)).stderr)
+
+    monkeypatch.setattr(DrillRunner, "_warm_up", others)
+    drill(*KILL)
+    assert [b"running here: drill" in each for each in said] == [True, True, True, False], said
+    ctl(*UPGRADE, "--dry-run")
