@@ -12,6 +12,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.first_aof import await_first_rewrites
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.stop_record import recording_stop
 from ctl.render import json_output
@@ -43,7 +44,7 @@ def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *,
     """Stops the named nodes, or all. Raises CtlError if a node does not exit."""
     cluster = local.mark_stopped(cluster, names)
     running = [node for node in cluster.select(names) if node.running]
-    notes, left = run(lambda: _keep_and_stop(cluster, running, timeout))
+    notes, left = run(lambda: _keep_and_stop(cluster, running, timeout, quiet=as_json))
     for note in notes if not as_json else ():
         say(note, err=True)
     if left:
@@ -60,10 +61,13 @@ def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *,
 
 
 async def _keep_and_stop(
-    cluster: LocalCluster, nodes: list[LocalNode], timeout_s: float
+    cluster: LocalCluster, nodes: list[LocalNode], timeout_s: float, *, quiet: bool
 ) -> tuple[list[str], list[int]]:
     """Returns notes on what could not be saved, and the ids of processes that did not exit."""
     async with Fleet(cluster.credentials) as fleet:
+        await await_first_rewrites(
+            cluster, nodes, fleet, lambda text: None if quiet else say(text, err=True), timeout_s
+        )
         notes = await save_state(cluster, nodes, fleet)
         async with recording_stop(cluster, nodes, fleet):
             return notes, await local.stop(nodes, timeout_s=timeout_s)

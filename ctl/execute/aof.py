@@ -3,12 +3,13 @@
 Until the rewrite that `appendonly yes` starts has ended, a node has no AOF or an outdated one. Its
 configuration file must not make it start from that, so ctl waits before it saves the settings.
 INFO cannot tell that rewrite from a routine one. After a failure, only that one is scheduled again or
-leaves a size of 0.
+leaves a size of 0. A local node's files do tell: only that rewrite logs writes to a temporary file.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from pathlib import Path
 
 import trio
 
@@ -28,9 +29,17 @@ class NoAofError(CtlError):
 
 
 async def await_aof(
-    fleet: Fleet, node: Address, say: Callable[[str], None] = lambda _: None, *, is_new: bool = False
+    fleet: Fleet,
+    node: Address,
+    say: Callable[[str], None] = lambda _: None,
+    *,
+    is_new: bool = False,
+    aof: Path | None = None,
 ) -> None:
-    """Raises NoAofError if the rewrite fails. With `is_new`, an AOF that the node has may be outdated."""
+    """Raises NoAofError if the rewrite fails. With `is_new`, an AOF that the node has may be outdated.
+
+    `aof` is the folder that a local node would start from.
+    """
     busy_s = trio.current_time()
     while True:
         info = await _persistence(fleet, node)
@@ -40,7 +49,9 @@ async def await_aof(
         is_missing = has_failed and info.get("aof_base_size") == info.get("aof_current_size") == "0"
         if not (is_new or is_missing or (info.get("aof_enabled") == "1" and (is_scheduled or is_running))):
             return
-        if is_running or (is_scheduled and "1" in (info.get("rdb_bgsave_in_progress"), info.get("loading"))):
+        if not is_new and _is_routine(info, aof):
+            return
+        if _is_busy(info):
             busy_s = trio.current_time()
         elif not (is_scheduled or has_failed):
             return
@@ -48,6 +59,26 @@ async def await_aof(
             raise NoAofError(f"{node} cannot write its AOF", "Its log says why.")
         say(f"{node} is writing its AOF")
         await trio.sleep(POLL_EVERY_S)
+
+
+def may_be_writing_first(info: Mapping[str, str], aof: Path | None) -> bool:
+    """Whether a node with this INFO may be busy with its first AOF."""
+    return info.get("aof_enabled") == "1" and _is_busy(info) and not _is_routine(info, aof)
+
+
+def _is_busy(info: Mapping[str, str]) -> bool:
+    """Whether a rewrite is running, or waits for other work."""
+    is_blocked = "1" in (info.get("rdb_bgsave_in_progress"), info.get("loading"))
+    return info.get("aof_rewrite_in_progress") == "1" or (
+        info.get("aof_rewrite_scheduled") == "1" and is_blocked
+    )
+
+
+def _is_routine(info: Mapping[str, str], aof: Path | None) -> bool:
+    """Whether a running rewrite is known to replace a current AOF."""
+    if aof is None or info.get("aof_rewrite_in_progress") != "1":
+        return False
+    return any(aof.glob("*.manifest")) and not any(aof.glob("temp-*.incr"))
 
 
 async def _persistence(fleet: Fleet, node: Address) -> dict[str, str]:

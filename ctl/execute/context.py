@@ -18,6 +18,7 @@ from ctl.execute.failover import Interruption
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.first_aof import loaded_aof
 from ctl.execute.local.save_state import keeping_edits
 from ctl.execute.lock import Lock
 from ctl.plan.change import Roster
@@ -126,7 +127,7 @@ class ChangeContext:
         the `changed` directives and users. Raises CtlError.
         """
         async with keeping_edits(self.local, node, self.fleet, self.note_once, changed):
-            await self.deployment.save(node)
+            await self.deployment.save(node, loaded_aof(self.local, node))
 
     def note_once(self, text: str) -> None:
         if text not in self.shown_notes:

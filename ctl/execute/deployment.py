@@ -7,6 +7,7 @@ sentinels, see `ctl.sentinel.execute.deployment`.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from pathlib import Path
 from types import TracebackType
 from typing import Self
 
@@ -64,9 +65,9 @@ class Deployment:
             found |= await settings_of(fleet, [view], names, command)
         return found
 
-    async def save(self, node: Address) -> None:
+    async def save(self, node: Address, aof: Path | None = None) -> None:
         """Makes the node save its users and settings to its files. Raises CtlError if it has no files."""
-        await save(self.fleet, node)
+        await save(self.fleet, node, aof)
 
     def lockable(self, snapshot: ClusterSnapshot) -> tuple[Address, ...]:
         """The nodes that can hold the lock."""

@@ -16,6 +16,7 @@ from ctl.execute.gather import gather_only, pause_after, refused, view_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
+from ctl.execute.local.first_aof import loaded_aof
 from ctl.execute.local.node_files import save_data
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
@@ -486,7 +487,8 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
         for member in nodes:
             address, is_new = _address_of(member), _has_aof(wanted[member.node_id])
             if (is_new or step.rewrite) and not is_among(member, (SENTINELS,)):
-                await await_aof(context.fleet, address, context.say, is_new=is_new)
+                aof = loaded_aof(context.local, address)
+                await await_aof(context.fleet, address, context.say, is_new=is_new, aof=aof)
     except NoAofError as error:
         if backward:
             raise
@@ -619,7 +621,8 @@ async def _call(context: ChangeContext, member: Member, what: str, *args: str) -
     fleet = context.deployment.fleet_of(address)
     try:
         if args == ("CONFIG", "REWRITE") and member.view is not None:
-            await rewrite_config(fleet, address, is_valkey=member.view.info.get("server_name") == "valkey")
+            is_valkey = member.view.info.get("server_name") == "valkey"
+            await rewrite_config(fleet, address, loaded_aof(context.local, address), is_valkey=is_valkey)
         else:
             await fleet.call(address, *args)
     except ReplyError as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import partial
+from pathlib import Path
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.aof import await_aof
@@ -83,7 +84,7 @@ async def delete_users(fleet: Fleet, node: Address, names: Sequence[str]) -> Non
         raise UnreachableError(str(error)) from error
 
 
-async def save(fleet: Fleet, node: Address) -> None:
+async def save(fleet: Fleet, node: Address, aof: Path | None = None) -> None:
     """Makes the node save its users and settings to its files. Raises CtlError if it has no files."""
     try:
         aclfile, info = await fleet.pipeline(node, [("CONFIG", "GET", "aclfile"), ("INFO", "server")])
@@ -93,7 +94,7 @@ async def save(fleet: Fleet, node: Address) -> None:
             await fleet.call(node, "ACL", "SAVE")
         text = info.decode(errors="replace") if isinstance(info, bytes) else ""
         if (fields := parse_info(text)).get("config_file"):
-            await rewrite_config(fleet, node, is_valkey=fields.get("server_name") == "valkey")
+            await rewrite_config(fleet, node, aof, is_valkey=fields.get("server_name") == "valkey")
         elif not _value(aclfile):
             raise CtlError(f"{node} was started without a config file, so it cannot save users and settings")
     except ReplyError as error:
@@ -102,12 +103,12 @@ async def save(fleet: Fleet, node: Address) -> None:
         raise UnreachableError(str(error)) from error
 
 
-async def rewrite_config(fleet: Fleet, node: Address, *, is_valkey: bool) -> None:
+async def rewrite_config(fleet: Fleet, node: Address, aof: Path | None = None, *, is_valkey: bool) -> None:
     """Valkey would save import-mode, a temporary state, so a transaction hides it.
 
     Raises ReplyError, LinkError and CtlError.
     """
-    await await_aof(fleet, node)
+    await await_aof(fleet, node, aof=aof)
     if not is_valkey or _value(await fleet.call(node, "CONFIG", "GET", "import-mode")) != "yes":
         await fleet.call(node, "CONFIG", "REWRITE")
         return

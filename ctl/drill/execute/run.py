@@ -264,7 +264,9 @@ class DrillRunner:
         now = await self._look()
         primaries = self._drill.restarted_primaries(now)
         for view in (member.view for member in primaries if member.view):
-            await await_aof(self._fleet, view.address)
+            await await_aof(
+                self._fleet, view.address, lambda text: self._on_event(Waiting(text, may_last=True))
+            )
         for view in (member.view for member in self._drill.saved_first(now) if member.view):
             await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
         self._keeper.only_copies = {m.node_id: m.view for m in without_replica(now, primaries) if m.view}

@@ -24,6 +24,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.local.baseline import Baseline, read_baseline, write_baseline
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.first_aof import loaded_aof
 from ctl.execute.local.includes import copy_included_edits, included_text
 from ctl.execute.local.log_files import tail
 from ctl.execute.local.node_conf import differing, lines_by_name, reconciled, without_usual_user
@@ -53,7 +54,7 @@ async def save_state(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: F
                 await _save_sentinel(cluster, node, users)
                 return
             async with writing[users], keeping_edits(cluster, address, fleet, note):
-                await save(fleet, address)
+                await save(fleet, address, loaded_aof(cluster, address))
         except CtlError as error:
             note(f"Unsaved users and settings of {cluster.address(node)} will be lost: {error.text}.")
 

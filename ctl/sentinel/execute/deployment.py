@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
+from pathlib import Path
 
 import trio
 
@@ -60,10 +61,10 @@ class SentinelDeployment(Deployment):
     def rewrite_command(self, node: Address) -> tuple[str, ...]:
         return ("SENTINEL", "FLUSHCONFIG") if node in self._sentinels else super().rewrite_command(node)
 
-    async def save(self, node: Address) -> None:
+    async def save(self, node: Address, aof: Path | None = None) -> None:
         """Makes a node save its settings. A sentinel has no CONFIG REWRITE; it uses SENTINEL FLUSHCONFIG."""
         if node not in self._sentinels:
-            await super().save(node)
+            await super().save(node, aof)
             return
         await save_sentinel(self._party.sentinels, node)
 

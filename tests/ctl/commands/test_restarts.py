@@ -271,3 +271,21 @@ def test_stale_keys_of_a_restarted_node_are_no_move(
     assert "kept" not in ctl("call", "GET", "a", status=None)
     assert "may be stale" in said
     assert "they come back" in ctl("fix", "--dry-run", "--json", "--patience=0", status=None)
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_only_a_first_aof_delays_a_stop(ctl: Any, create: Create, server: str) -> None:
+    server = server if server == "shoal" else program(server)
+    port = create(1, 0, "--server", server, "--node-option=appendonly=yes", "--node-option=save=")
+    send(port, *(f"SET {number} x" for number in range(3000)))
+    slowly = "CONFIG SET rdb-key-save-delay 50000"
+    send(port, slowly, "BGREWRITEAOF")
+    ctl("set-config", "timeout", "77", "--yes")
+    assert send(port, "ACL SETUSER bob", "INFO")["aof_rewrite_in_progress"]
+    assert "writing its AOF" not in ctl("stop")
+    ctl("start")
+    assert send(port, "ACL GETUSER bob")
+    assert len(send(port, "KEYS [0-9]*")) == 3000
+    send(port, slowly, "CONFIG SET appendonly no", "CONFIG SET appendonly yes")
+    assert "is still writing its AOF" in ctl("stop", "--timeout=0.1", status=1)
+    send(port, "CONFIG SET appendonly no")
