@@ -44,7 +44,6 @@ from ctl.execute.local.node_conf import ZONE, Directive, parse_options
 from ctl.execute.local.start import start_nodes
 from ctl.execute.missed_rotation import require_rotated
 from ctl.execute.only_copy import own_libraries
-from ctl.plan.add_remove import endangers_former_cluster
 from ctl.plan.copy_users import differences
 from ctl.plan.create import Layout, plan_layout, with_voters
 from ctl.plan.durable import POLICY, durable_directives
@@ -355,10 +354,6 @@ async def _plan(
         )
         require_agreement(combined)
         drift = differences(await inspection_of(fleet, combined, count_keys=False))
-        drift += (
-            f"{each.address} keeps its ID from an earlier cluster, which must forget it or may lose keys."
-            for each in filter(endangers_former_cluster, nodes)
-        )
         followers = [each.address for shard in layout.shards for each in shard.replicas]
         lost = await own_libraries(fleet, followers, [shard.primary.address for shard in layout.shards])
         drift += (f"{node} loses its function library {name} as a replica." for node, name in lost.items())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import shlex
 import socket
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
 from pathlib import Path
@@ -15,7 +15,7 @@ import trio
 
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError, UsageError
 from ctl.execute.fleet import Credentials, Fleet
-from ctl.execute.gather import gather_only, some_are_silent
+from ctl.execute.gather import gather_only, some_are_silent, view_of
 from ctl.execute.local import cluster as local
 from ctl.execute.local import ports
 from ctl.execute.local.adopt import without_data
@@ -27,6 +27,7 @@ from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import servers_of
 from ctl.execute.runner import run
 from ctl.execute.voters import await_records, set_voters
+from ctl.plan.add_remove import needs_new_id
 from ctl.plan.convergence import plan_convergence
 from ctl.plan.create import (
     Layout,
@@ -43,6 +44,7 @@ from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.plan.voters import VOTERS_MIN, WITNESS_ZONE, too_few_nodes
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, NodeView
 from ctl.text import count, listed
+from node.resp.client import LinkError, ReplyError
 
 Made = TypeVar("Made")
 
@@ -219,6 +221,10 @@ async def join(
     limit_s, stall_s = (math.inf, STALL_S) if timeout_s is None else (timeout_s, math.inf)
     deadline = trio.current_time() + limit_s
     async with Fleet(credentials, timeout_s=STALL_S) as fleet:
+        if not any(map(in_cluster, layout.nodes)):  # else an interrupted creation has set the epochs
+            reused = filter(needs_new_id, layout.nodes)
+            renewed = [await with_new_id(fleet, node, lambda text: on_event(Note(text))) for node in reused]
+            layout = layout.with_views(renewed)
         views = await run(plan_create(layout), fleet, on_event, timeout_s=limit_s, stall_s=stall_s)
         if layout.voters:
             await _name_voters(layout, fleet, on_event, min(deadline - trio.current_time(), stall_s))
@@ -228,6 +234,17 @@ async def join(
     if note := single_failure_note(snapshot):
         on_event(Note(note))
     return snapshot
+
+
+async def with_new_id(fleet: Fleet, node: NodeView, note: Callable[[str], None]) -> NodeView:
+    """Resets an empty node that has been in another cluster. Raises CtlError."""
+    try:
+        await fleet.call(node.address, "CLUSTER", "RESET", "HARD")
+    except ReplyError:
+        note(f"{node.address} refuses CLUSTER RESET, and keeps its ID. Its former cluster must forget it.")
+    except LinkError as error:
+        raise UnreachableError(str(error)) from error
+    return await view_of(fleet, node.address.expecting(None))
 
 
 async def _name_voters(layout: Layout, fleet: Fleet, on_event: OnEvent, timeout_s: float) -> None:

@@ -10,6 +10,7 @@ import trio
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.aof import NoAofError, await_aof
 from ctl.execute.context import ChangeContext, addresses
+from ctl.execute.create import with_new_id
 from ctl.execute.default_user import set_password
 from ctl.execute.durable import directives_for, write_alone
 from ctl.execute.gather import gather_only, pause_after, refused, view_of
@@ -17,7 +18,6 @@ from ctl.execute.inspection import inspection_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
 from ctl.execute.local.first_aof import loaded_aof
-from ctl.execute.local.node_files import save_data
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import keeping_edits, save_state
@@ -26,12 +26,13 @@ from ctl.execute.repairs import run_repair
 from ctl.execute.rolling import promote
 from ctl.execute.runner import run
 from ctl.execute.settings import readable_settings
+from ctl.execute.slots.receivers import relies_on_snapshots, save_receiver
 from ctl.execute.upgrade import restart
 from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, rewrite_config, save, shared_users, take_users
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
-from ctl.plan.add_remove import endangers_former_cluster, is_needed_there, needs_new_id
+from ctl.plan.add_remove import is_needed_there, needs_new_id
 from ctl.plan.certificates import AUTHORITY, has_separate_client, is_for_servers_only, verifies_peers
 from ctl.plan.change import (
     Attach,
@@ -212,13 +213,7 @@ async def _join(context: ChangeContext, step: Join) -> None:
         if (step.node or needs_new_id(newcomer)) and server_name(newcomer.info).startswith("shoal"):
             await _drop_definitions(context, newcomer.address)
         if needs_new_id(newcomer) and not step.node:
-            await context.fleet.pipeline(newcomer.address, [("CLUSTER", "RESET", "HARD")])
-            newcomer = await view_of(context.fleet, step.address.expecting(None))
-        if endangers_former_cluster(newcomer) and newcomer.myself.node_id not in snapshot.identities:
-            context.note(
-                f"{step.address} keeps its ID from an earlier cluster. All nodes of that one must forget it, "
-                "or they may lose their keys."
-            )
+            newcomer = await with_new_id(context.fleet, newcomer, context.note)
     await _make_durable(context, newcomer, members)
     await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
     await _copy_functions(context, [view for view in members if view.myself.slots], newcomer)
@@ -356,7 +351,7 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
         )
     if member is not None:
         require_other_copy(snapshot, member)
-        await _save_receivers(context, snapshot, member)
+        await _save_successors(context, snapshot, member)
     is_reused = any(v.address == step.address and v.myself.node_id != step.node for v in snapshot.views)
     if step.address is not None and step.stop and not is_reused:
         await local_growth.end_node(_local(context), step.address.port, remove=context.delete_first)
@@ -376,31 +371,21 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
             await _prepare_reuse(context, view)
 
 
-async def _save_receivers(context: ChangeContext, snapshot: ClusterSnapshot, leaver: Member) -> None:
-    """The leaver's file may be the only one with the keys that it has given away. Raises CtlError.
+async def _save_successors(context: ChangeContext, snapshot: ClusterSnapshot, leaver: Member) -> None:
+    """The leaver's file may be the only one with some keys. Raises CtlError.
 
-    If an earlier change has moved them, any primary may have them. A replica counts only for primaries
-    that will have no replica: for its own, or for all if the autopilot may just have emptied it.
+    That applies to a shard's last replica, and to a primary that another tool has emptied.
     """
     seat = context.roster.seat(leaver.node_id)
-    if not (seat and leaver.view and may_have_data_file(leaver.view.info)):
+    if not (seat and not seat.slots and leaver.view and may_have_data_file(leaver.view.info)):
         return
-    receivers = [m for m in snapshot.slot_owners if not seat.slots or m.line.slots & seat.slots]
-    if seat.primary is not None:
-        receivers = [m for m in receivers if {*snapshot.replicas_of(m.node_id)} <= {leaver}]
-        if context.verb == "remove-node":
-            receivers = [m for m in receivers if m.node_id == leaver.line.primary_id]
-    for view in (member.view for member in receivers if member.view):
-        settings = await readable_settings(context.fleet, view.address, "save")
-        if view.info.get("aof_enabled") == "1" or not settings.get("save"):
-            continue
-        context.say(f"save {view.address}")
-        try:
-            await save_data(context.fleet, view.address)
-        except CtlError as error:
-            if not isinstance(error.__cause__, ReplyError):
+    for owner in snapshot.slot_owners:
+        is_successor = leaver.is_primary or {*snapshot.replicas_of(owner.node_id)} == {leaver}
+        if is_successor and owner.view and await relies_on_snapshots(context, owner.view):
+            try:
+                await save_receiver(context, owner.view, is_required=True)
+            except CtlError as error:
                 raise RevertedError(error.text, error.hint, status=error.status) from error
-            context.note(f"Moved keys are in no file until the next snapshot: {error.text}.")
 
 
 async def _prepare_reuse(context: ChangeContext, view: NodeView) -> None:

@@ -16,7 +16,7 @@ from ctl.plan.moves import moves_of, owners_of, require_stable_slots
 from ctl.plan.placement import Location, best_replica, cost
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.voters import VOTERS_MIN, before_joining, before_leaving
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 
 def zones_of(snapshot: ClusterSnapshot) -> list[str]:
@@ -83,13 +83,11 @@ def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None
 
 
 def needs_new_id(newcomer: NodeView) -> bool:
-    """A soft reset keeps the ID and the epoch. By that ID, ctl would take its next cluster for the former."""
+    """A soft reset keeps the ID and the epoch. By that ID, ctl would take its next cluster for the former.
+
+    Redis or Valkey nodes that still know it would believe its new slots, and delete their keys.
+    """
     return bool(newcomer.current_epoch)
-
-
-def endangers_former_cluster(newcomer: NodeView) -> bool:
-    """Redis or Valkey nodes that still know its ID would believe its new slots, and delete their keys."""
-    return needs_new_id(newcomer) and server_name(newcomer.info).startswith(("redis ", "valkey "))
 
 
 def plan_add(

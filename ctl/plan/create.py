@@ -82,6 +82,18 @@ class Layout:
         """The slots of each shard."""
         return [SlotSet.from_ranges([shard.slots]) for shard in self.shards]
 
+    def with_views(self, views: Iterable[NodeView]) -> Layout:
+        """The same roles, with these views in place of those at their addresses."""
+        by_address = {view.address: view for view in (*self.nodes, *views)}
+
+        def current(nodes: Iterable[NodeView]) -> tuple[NodeView, ...]:
+            return tuple(by_address[node.address] for node in nodes)
+
+        shards = (
+            PlannedShard(by_address[s.primary.address], s.slots, current(s.replicas)) for s in self.shards
+        )
+        return Layout(tuple(shards), self.notes, current(self.voters), current(self.witnesses))
+
 
 def require_empty(nodes: Iterable[NodeView]) -> None:
     """Raises a PlanError that names every node that holds keys, owns slots, or knows other nodes."""

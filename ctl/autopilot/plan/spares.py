@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from ctl.autopilot.plan.decision import Act, Blocked
 from ctl.autopilot.plan.survey import Shard, Survey
+from ctl.plan.add_remove import needs_new_id
 from ctl.plan.capacity import shortages
 from ctl.plan.change import Attach, CopyUsers, Join, Leave, Start, Step, Stop
 from ctl.plan.copy_users import plan_user_copy
@@ -40,7 +41,10 @@ class Candidate:
 
     @property
     def node_id(self) -> str:
-        return self.view.myself.node_id if self.view else ""
+        """Empty if it gets its ID when it starts or joins."""
+        if self.view is None or (self.member is None and needs_new_id(self.view)):
+            return ""
+        return self.view.myself.node_id
 
 
 def objection(survey: Survey, view: NodeView) -> str:

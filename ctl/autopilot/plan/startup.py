@@ -9,7 +9,7 @@ from ctl.autopilot.plan.history import History, subject_of
 from ctl.autopilot.plan.reconcile import reconcile
 from ctl.autopilot.plan.spec import Spec
 from ctl.plan.change import Change, Roster, Start
-from ctl.plan.create import Layout, PlannedShard, in_cluster
+from ctl.plan.create import Layout, in_cluster
 from ctl.snapshot import NodeView
 from ctl.text import count, listed
 from gossip.slots import SlotSet
@@ -41,12 +41,7 @@ def start_up(spec: Spec, observation: Observation, history: History) -> Decision
             f"{listed(misfits, 'is')} part of an incomplete or another cluster",
             "CLUSTER RESET HARD empties a node; `ctl cluster fix` repairs a cluster.",
         )
-    shards = tuple(
-        PlannedShard(views[each.primary.address], each.slots, tuple(views[r.address] for r in each.replicas))
-        for each in layout.shards
-    )
-    witnesses = tuple(views[each.address] for each in layout.witnesses)
-    return Form(replace(layout, shards=shards, witnesses=witnesses), "its creation was interrupted")
+    return Form(layout.with_views(begun), "its creation was interrupted")
 
 
 def _restart(spec: Spec, observation: Observation, history: History) -> Decision:

@@ -27,6 +27,7 @@ from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
 from ctl.execute.slots.eviction_watch import EvictionWatch
 from ctl.execute.slots.methods import MethodLock
+from ctl.execute.slots.receivers import UnsavedMoves, relies_on_snapshots
 from ctl.execute.slots.slot_move import (
     GROUP_SLOTS,
     KeyMover,
@@ -40,9 +41,10 @@ from ctl.execute.slots.targets import require_begun, require_clear_targets, requ
 from ctl.plan.capacity import may_evict
 from ctl.plan.change import Move
 from ctl.plan.clocks import require_no_skew
+from ctl.plan.only_copy import may_have_data_file
 from ctl.plan.progress import MoveProgress
 from ctl.plan.unsharded import databases_in
-from ctl.snapshot import ClusterSnapshot, Member
+from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet, database_slot
 
@@ -159,10 +161,11 @@ class MoverSelector:
         completer = mover_for(lambda _: None) if self._backward else mover
         by_giver: dict[str, list[NumberedMove]] = {}
         for each in moves:
-            giver = each.move.target if self._backward else each.move.source
+            giver, _ = self._ends(each.move)
             by_giver.setdefault(giver, []).append(each)
             self._given[giver] |= each.move.slots
 
+        unsaved = UnsavedMoves(self._context, on_done)
         running = trio.Semaphore(MOVES_MAX)
         taking: defaultdict[str, trio.Semaphore] = defaultdict(lambda: trio.Semaphore(MOVES_PER_TARGET_MAX))
 
@@ -173,14 +176,35 @@ class MoverSelector:
 
         async def in_turn(queue: list[NumberedMove]) -> None:
             for each in queue:
-                async with taking[each.move.source if self._backward else each.move.target], running:
-                    await self._one(mover, each.move, partial(on_group, each.number))
-                on_done(each.number)
+                giver, taker = self._ends(each.move)
+                if each is queue[-1] and self._is_emptied(giver):  # it then copies only this taker
+                    await unsaved.save(is_required=True, but=taker)
+                async with taking[taker], running:
+                    owner = await self._one(mover, each.move, partial(on_group, each.number))
+                if self._may_have_file(giver) and await relies_on_snapshots(self._context, owner):
+                    unsaved.add(each.number, taker)
+                else:
+                    on_done(each.number)
 
         if self._resumed:  # first, because one move's open slots would stop another's atomic migration
             await concurrently(partial(recover, queue) for queue in by_giver.values())
             await on_recovered()
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
+        await unsaved.save(is_required=any(map(self._is_emptied, by_giver)))
+
+    def _ends(self, move: Move) -> tuple[str, str]:
+        """The giver and the taker in the direction of this run."""
+        return (move.target, move.source) if self._backward else (move.source, move.target)
+
+    def _is_emptied(self, giver: str) -> bool:
+        shard = self._context.roster.shard_of(giver)
+        return not any(
+            m.line.slots - self._given[giver] for m in self._at_start.members if m.node_id in shard
+        )
+
+    def _may_have_file(self, giver: str) -> bool:
+        member = self._at_start.member(giver)
+        return not (member and member.view and member.is_primary) or may_have_data_file(member.view.info)
 
     async def _recover(self, completer: KeyMover, move: Move, on_group: OnGroup) -> None:
         snapshot = await self._look_at(move)
@@ -189,13 +213,15 @@ class MoverSelector:
         by_nodes = unfinished - self._left(await self._look_at(move), move) - completed
         self._meter.add(MovedKeys(slots=len(by_nodes)))
 
-    async def _one(self, mover: KeyMover, move: Move, on_group: OnGroup) -> None:
+    async def _one(self, mover: KeyMover, move: Move, on_group: OnGroup) -> NodeView:
+        """Returns the new owner."""
         snapshot = await self._look_at(move)
-        giver, taker = (move.target, move.source) if self._backward else (move.source, move.target)
-        owner = self._context.primary(snapshot, taker).node_id
+        giver, taker = self._ends(move)
+        target = self._context.primary(snapshot, taker)
+        owner = target.node_id
         if left := self._left(snapshot, move):
             source = self._context.primary(snapshot, giver)
-            require_no_skew([self._context.primary(snapshot, taker)], [source])
+            require_no_skew([target], [source])
             route = route_between(snapshot, source.node_id, owner)
             if self._resumed:  # otherwise the start of the change has checked this
                 await self._require_no_other_keys(source, left, giver)
@@ -216,6 +242,8 @@ class MoverSelector:
         await agreed(
             self._context.fleet, addresses(snapshot), dict.fromkeys(move.slots, owner), self._context.say
         )
+        assert target.view is not None, "it is healthy"
+        return target.view
 
     async def _require_no_other_keys(self, giver: Member, slots: SlotSet, planned_id: str) -> None:
         """Ignores the slots of the giver's other moves: it may still be deleting their keys."""
@@ -239,8 +267,7 @@ class MoverSelector:
         found = []
         for move in moves:
             with suppress(UnreachableError):  # as in `_left`; a node that is down fails the move itself
-                ends = [self._context.primary(snapshot, node).node_id for node in (move.source, move.target)]
-                giver, taker = reversed(ends) if self._backward else ends
+                giver, taker = (self._context.primary(snapshot, node).node_id for node in self._ends(move))
                 found.append(Move(giver, taker, self._left(snapshot, move)))
         return found
 

@@ -602,3 +602,45 @@ def test_a_takeover_prefers_the_replica_with_the_later_aof(ctl: Any, create: Cre
     assert "has more data" in " ".join(ctl("failover", str(port + 1), "--takeover", status=2).split())
     ctl("failover", str(port), "--takeover", "--yes")
     assert send(port + 2, "INFO")["role"] == "master"
+
+
+@pytest.mark.parametrize("verb", ["create", "form", "grow"])
+def test_a_softly_reset_node_enters_no_cluster_under_its_former_id(
+    ctl: Any, verb: str, tmp_path: Path
+) -> None:
+    with Cluster(shards=1, replicas=0) as one, Cluster(shards=1, replicas=0) as other:
+        first, second = one.nodes[0], other.nodes[0]
+        reset = [second] if verb == "grow" else [first, second]
+        former_ids = {node.call("CLUSTER", "MYID") for node in reset}
+        for node in reset:
+            node.call("CLUSTER", "RESET", "SOFT")
+        pool = [first.address, second.address]
+        (shape := tmp_path / "shape.toml").write_text(f"shards = 1\nreplicas = 1\nnodes = {pool}")
+        line = ["create", *pool, "--replicas=1"] if verb == "create" else ["autopilot", str(shape), "--once"]
+        result = CliRunner().invoke(cli, ["cluster", *line, "--yes"])
+        assert result.exit_code == 0, result.output
+        assert former_ids.isdisjoint(node.call("CLUSTER", "MYID") for node in reset)
+        assert second.call("ROLE")[0] == b"slave"
+
+
+def test_a_reshard_keeps_saved_keys_on_disk(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    send(port + 1, "SAVE")
+    ctl("reshard", f"--from={port + 1}", f"--to={port}", "--slots=8000", "--yes")
+    assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
+
+
+def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any, create: Create) -> None:
+    port = create(3, 0)
+    send(port + 2, "SAVE")
+    dumps = [ctl.directory / str(each) / "dump.rdb" for each in (port, port + 1)]
+    for at, dump in enumerate(dumps):
+        send(port + at, "CONFIG SET stop-writes-on-bgsave-error no")
+        dump.mkdir()
+    assert "cannot save its data" in ctl("remove-node", str(port + 2), "--yes", status=1)
+    assert "cannot save its data" in ctl("resume", "--yes", status=1)
+    assert send(port + 2, "ROLE")[0] == "master"
+    for dump in dumps:
+        dump.rmdir()
+    ctl("resume", "--yes")
+    assert b"kept" in b"".join(dump.read_bytes() for dump in dumps)

@@ -1,0 +1,61 @@
+"""Keeps moved keys on disk. Their source's next snapshot drops them, and so does its sync as a replica."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import trio
+
+from ctl.errors import CtlError
+from ctl.execute.context import ChangeContext
+from ctl.execute.local.node_files import save_data
+from ctl.execute.settings import readable_settings
+from ctl.snapshot import NodeView
+from node.resp.client import ReplyError
+
+
+async def relies_on_snapshots(context: ChangeContext, node: NodeView) -> bool:
+    if node.info.get("aof_enabled") == "1":
+        return False
+    return bool((await readable_settings(context.fleet, node.address, "save")).get("save"))
+
+
+async def save_receiver(context: ChangeContext, node: NodeView, *, is_required: bool) -> None:
+    """Raises CtlError if a required save fails, unless the node does not allow BGSAVE."""
+    context.say(f"save {node.address}")
+    try:
+        await save_data(context.fleet, node.address)
+    except CtlError as error:
+        if is_required and not isinstance(error.__cause__, ReplyError):
+            raise
+        context.note_once(f"Moved keys are in no file until the next snapshot: {error.text}.")
+
+
+class UnsavedMoves:
+    """Moves that count as done once their receiver has saved. One snapshot serves all moves to a node."""
+
+    def __init__(self, context: ChangeContext, on_done: Callable[[int], None]) -> None:
+        self._context = context
+        self._on_done = on_done
+        self._by_receiver: dict[str, list[int]] = {}
+        self._saving = trio.Lock()
+
+    def add(self, number: int, receiver: str) -> None:
+        self._by_receiver.setdefault(receiver, []).append(number)
+
+    async def save(self, *, is_required: bool, but: str = "") -> None:
+        """One node after another, since they may share a machine. Raises CtlError."""
+        async with self._saving:
+            receivers = sorted(self._by_receiver.keys() - {but})
+            if not receivers:
+                return
+            snapshot = await self._context.look()
+            for receiver in receivers:
+                numbers, view = (
+                    self._by_receiver.pop(receiver),
+                    self._context.primary(snapshot, receiver).view,
+                )
+                assert view is not None, "it is healthy"
+                await save_receiver(self._context, view, is_required=is_required)
+                for number in numbers:
+                    self._on_done(number)
