@@ -338,8 +338,21 @@ async def _copy_functions(context: ChangeContext, members: list[NodeView], newco
             await write_alone(context.fleet, newcomer.address, what, "FUNCTION", "LOAD", "REPLACE", code)
 
 
+async def _look_once_loaded(context: ChangeContext, node: str) -> ClusterSnapshot:
+    """An emptied shard copies its receiver, and Redis 7.0 refuses CLUSTER while it loads. Raises CtlError."""
+    deadline_s = trio.current_time() + context.timeout_s
+    while True:
+        snapshot = await context.look()
+        if (member := snapshot.member(node)) is None or not member.reason.startswith("LOADING"):
+            return snapshot
+        if trio.current_time() > deadline_s:
+            raise RevertedError(f"{member.name} is still loading its data", "Allow more time with --timeout.")
+        context.say(f"{member.name} is loading its data")
+        await pause_after(snapshot.views)
+
+
 async def _leave(context: ChangeContext, step: Leave) -> None:
-    snapshot = await context.look()
+    snapshot = await (context.look() if step.stop else _look_once_loaded(context, step.node))
     followers = [member.name for member in snapshot.replicas_of(step.node) if member.reachable]
     member = snapshot.member(step.node)
     if followers or (member is not None and member.line.slots):
@@ -404,7 +417,7 @@ async def _prepare_reuse(context: ChangeContext, view: NodeView) -> None:
 
 
 async def _attach(context: ChangeContext, step: Attach) -> None:
-    snapshot = await context.look()
+    snapshot = await _look_once_loaded(context, step.node)
     replica = _member_of(snapshot, step)
     primary = context.primary(snapshot, step.primary)
     if is_needed_there(snapshot, replica, step):

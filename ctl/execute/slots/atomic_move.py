@@ -96,9 +96,17 @@ async def exports(fleet: Fleet, source: Address) -> list[MigrationJob]:
 
 
 async def _listed(fleet: Fleet, node: Address) -> list[dict[str, str]]:
-    reply = await fleet.call(node, "CLUSTER", "GETSLOTMIGRATIONS")
-    assert isinstance(reply, list), reply
-    return [fields_of(entry) for entry in reply]
+    """Waits for a source that has given away its last slot, and is loading the target's data."""
+    while True:
+        try:
+            reply = await fleet.call(node, "CLUSTER", "GETSLOTMIGRATIONS")
+        except ReplyError as error:
+            if error.code != "LOADING":
+                raise
+            await trio.sleep(LOOK_EVERY_S)
+        else:
+            assert isinstance(reply, list), reply
+            return [fields_of(entry) for entry in reply]
 
 
 def with_cause(job: MigrationJob, other_end: Address, message: str) -> MigrationJob:

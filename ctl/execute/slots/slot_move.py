@@ -454,8 +454,12 @@ class KeyMover:
         permanently, and so loses such a slot if it ever gets it back.
         """
         with trio.move_on_after(HEARD_TIMEOUT_S):
-            while slots - (await ask(self._fleet, node, "server")).slots_of(target_id):
-                await trio.sleep(HEARD_EVERY_S)
+            try:
+                while slots - (await ask(self._fleet, node, "server")).slots_of(target_id):
+                    await trio.sleep(HEARD_EVERY_S)
+            except ReplyError as error:
+                if error.code != "LOADING":  # an emptied primary is copying the target
+                    raise
             return
         deaf.add(node)
 

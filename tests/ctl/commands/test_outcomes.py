@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import pkgutil
 import resource
 import secrets
 import shutil
@@ -16,6 +17,7 @@ from typing import Any
 from urllib.request import Request, urlopen
 
 import pytest
+import trio
 from click.testing import CliRunner
 from redis import Redis, RedisError
 
@@ -644,3 +646,35 @@ def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any,
         dump.rmdir()
     ctl("resume", "--yes")
     assert b"kept" in b"".join(dump.read_bytes() for dump in dumps)
+
+
+@pytest.mark.parametrize(
+    ("server", "late"),
+    [
+        ("shoal", "ctl.execute.slots.atomic_move.exports"),
+        ("redis-server", "ctl.execute.slots.slot_move.ask"),
+        ("redis-server", "ctl.execute.steps.do"),
+    ],
+)
+def test_a_primary_is_removed_while_it_loads_its_receivers_data(
+    ctl: Any, create: Create, server: str, late: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = create(2, 0, "--server", server if server == "shoal" else program(server))
+    ctl("reshard", f"--from={port + 1}", f"--to={port}", "--slots=8191", "--yes")
+    send(port, *(f"SET {{b}}{number} {secrets.token_hex(1000)}" for number in range(200)))
+    send(port, "CONFIG SET repl-diskless-sync-delay 1")
+    send(port + 1, "CONFIG SET key-load-delay 5000 loading-process-events-interval-bytes 1024")
+    original = pkgutil.resolve_name(late)
+
+    def has_begun_loading() -> bool:
+        info = send(port + 1, "INFO")
+        return info["loading"] or info.get("master_link_status") == "up"
+
+    async def delayed(*args: Any) -> Any:
+        if len(send(port, "CLUSTER SLOTS")) == 1:
+            await trio.to_thread.run_sync(wait_until, has_begun_loading)
+        return await original(*args)
+
+    monkeypatch.setattr(late, delayed)
+    ctl("remove-node", str(port + 1), f"--addr=127.0.0.1:{port}", "--yes")
+    assert (send(port + 1, "ROLE")[0], send(port + 1, "DBSIZE")) == ("master", 0)
