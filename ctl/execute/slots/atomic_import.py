@@ -13,12 +13,12 @@ from contextlib import suppress
 
 import trio
 
-from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.slots.atomic_move import (
     LOOK_EVERY_S,
     AtomicMover,
     JobRefusedError,
+    JobUnlistedError,
     MigrationJob,
     fields_of,
     knows_atomic,
@@ -111,7 +111,7 @@ class ImportMover(AtomicMover):
         while True:
             matches = await tasks(self._fleet, route.target, "ID", name)
             if not matches:
-                raise CtlError(f"{route.target} no longer lists the migration that it started")
+                raise JobUnlistedError(route.target)
             job = matches[0]
             if job.state == "completed":
                 return job._replace(state="success")

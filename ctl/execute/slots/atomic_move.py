@@ -52,6 +52,13 @@ class JobRefusedError(CtlError):
         super().__init__(error.text, error.hint)
 
 
+class JobUnlistedError(CtlError):
+    """Valkey drops its list of jobs when it syncs, as it does once its last slot has moved."""
+
+    def __init__(self, node: Address) -> None:
+        super().__init__(f"{node} no longer lists the migration that it started")
+
+
 class MigrationJob(NamedTuple):
     """A migration as a node reports it. `pause_ms` is None if the node does not report it."""
 
@@ -169,7 +176,7 @@ class AtomicMover:
             while left := wanted & (await ask(self._fleet, route.source)).myself.slots:
                 try:
                     job = await self._run(route, left)
-                except JobRefusedError:
+                except (JobRefusedError, JobUnlistedError):
                     if await self._have_any_arrived(route, left):
                         continue
                     raise
@@ -242,14 +249,14 @@ class AtomicMover:
             if job.name not in known and job.target_id == route.target_id and job.slots == slots
         ]
         if not started:
-            raise CtlError(f"{route.source} does not list the migration that it started")
+            raise JobUnlistedError(route.source)
         return await self._ended(route, started[0].name)
 
     async def _ended(self, route: MoveRoute, name: str) -> MigrationJob:
         while True:
             jobs = {job.name: job for job in await exports(self._fleet, route.source)}
             if name not in jobs:
-                raise CtlError(f"{route.source} no longer lists the migration that it started")
+                raise JobUnlistedError(route.source)
             if jobs[name].ended:
                 return (
                     await self._explained(route, jobs[name]) if jobs[name].state == "failed" else jobs[name]

@@ -652,6 +652,7 @@ def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any,
     ("server", "late"),
     [
         ("shoal", "ctl.execute.slots.atomic_move.exports"),
+        ("valkey-9/valkey-server", "ctl.execute.slots.atomic_move.exports"),
         ("redis-server", "ctl.execute.slots.slot_move.ask"),
         ("redis-server", "ctl.execute.steps.do"),
     ],

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
-from ctl.plan.change import Move
+from ctl.plan.change import Move, Roster
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
 
@@ -23,9 +23,10 @@ async def test_only_a_few_of_many_moves_run_at_once(
         return ClusterSnapshot(())
 
     monkeypatch.setattr(MoverSelector, "_one", lambda *_: trio.sleep(1))
+    monkeypatch.setattr(MoverSelector, "_may_have_file", lambda *_: False)
     monkeypatch.setattr("ctl.execute.slots.move_step.KeyMover", lambda *_, **__: None)
     context: Any = SimpleNamespace(
-        look=look, fleet=None, credentials=None, check_lock=None, ignore_maxmemory=False
+        look=look, fleet=None, credentials=None, check_lock=None, ignore_maxmemory=False, roster=Roster(())
     )
     moves = [NumberedMove(n, Move(f"source {n}", f"target {n % targets}", SlotSet([n]))) for n in range(40)]
     done: list[int] = []
