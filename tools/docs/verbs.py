@@ -23,7 +23,7 @@ _HEAD = ("option", "meaning")
 
 
 def blocks() -> Iterator[str]:
-    verbs = list(_verbs(click.Context(cli, info_name="ctl")))
+    verbs = list(_verbs(click.Context(cli, info_name="ctl", **cli.context_settings)))
     common = _common_options(verbs)
     yield "# ctl reference"
     yield _INTRODUCTION
