@@ -129,11 +129,11 @@ class Search:
         return records_after_keys(self, writer, is_for_redis, self.config[DIR])
 
     def _size_records(self, writer: RdbWriter) -> Iterator[bytes]:
-        for name, index in list(self.indexes.items()):
-            size_bytes = 0 if index.is_dropped else max(index.needed_bytes(), index.expected_bytes)
-            yield (
-                writer.aux(_SIZE_FIELD + name, b"%d" % size_bytes) if size_bytes > _STATED_BYTES_MIN else b""
-            )
+        """Returns the sizes as of this call."""
+        sizes = [(name, max(each.needed_bytes(), each.expected_bytes)) for name, each in self.indexes.items()]
+        return (
+            writer.aux(_SIZE_FIELD + name, b"%d" % size) for name, size in sizes if size > _STATED_BYTES_MIN
+        )
 
     def take_sizes(self, fields: Mapping[bytes, bytes]) -> None:
         """Call after `take_records`, with the file's other fields."""
