@@ -189,3 +189,30 @@ def test_a_high_count(node, call):
         for request in ("HRANDFIELD h", "FT.SUGGET s a MAX", "VSIM v ELE 1 COUNT"):
             assert str(call(*request.split(), 70_000)).startswith("OOM not enough memory"), request
             assert len(call(*request.split(), 1)) == 1
+
+
+def test_sets_that_overlap_need_room_only_for_the_result(node, call):
+    call("EVAL", "for i = 1, 12e4 do redis.call('SADD', 'a', i) redis.call('SADD', 'b', i % 4e4) end", 0)
+    call("SADD", "long", *(b"%d" % number + bytes(MB) for number in range(60)))
+    with room_of(node.process.pid, 48 * MB):
+        assert call("SUNIONCARD", 20, *"b" * 20) == 40_000
+        assert call("SUNIONSTORE", "new", *"b" * 20) == 40_000
+        assert call("ZUNIONSTORE", "new", 20, *"b" * 20) == 40_000
+        assert call("SDIFFSTORE", "new", "a", *"b" * 20) == 80_001
+        assert call("SINTERSTORE", "new", "long", "a") == 0
+
+
+def test_a_union_of_many_sets_of_integers_or_strings(node, call):
+    sets = [[*range(at * 400, at * 400 + 500), *["x"] * (at % 2)] for at in range(400)]
+    for key, members in enumerate(sets):
+        call("SADD", key, *members)
+    call("SET", "old", 1)
+    with short_of_memory(node):
+        for head in ["SUNION"], ["SUNIONSTORE", "old"], ["ZUNIONSTORE", "old", 400]:
+            assert str(call(*head, *range(400))).startswith("OOM")
+        assert call("SUNIONCARD", 400, *range(400), "LIMIT", 1000) == 1000
+    assert call("GET", "old") == b"1"
+    is_equal = sorted(call("SUNION", *range(400))) == sorted(
+        {str(one).encode() for each in sets for one in each}
+    )
+    assert is_equal

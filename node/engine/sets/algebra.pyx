@@ -14,16 +14,17 @@ from libc.string cimport memset
 
 from node.base.free_memory cimport can_allocate
 from node.engine.command cimport engine_handler
-from node.engine.core.index cimport Index, add_new, close_index, is_indexed, open_index
-from node.engine.core.memory cimport allocate, free
+from node.engine.core.index cimport Cell, Index, add_new, close_index, is_indexed, open_index
+from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport is_big
+from node.engine.core.values cimport release
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.sets.common cimport read_set, reply_member, set_head, store_set
-from node.engine.sets.sizing cimport Operand, result_bytes
+from node.engine.sets.sizing cimport has_room_for_member
 from node.engine.sets.value cimport (
-    DIGITS_MAX, Cursor, Draft, Member, prefetch_members, draft_member, has_ints, has_member, new_set, next_member, open_cursor,
-    set_length, spell,
+    DIGITS_MAX, Cursor, Draft, Member, close_draft, prefetch_members, draft_member, has_ints, has_member, new_set, next_member,
+    open_cursor, set_length, spell,
 )
 from node.engine.strings.hyperloglog cimport REGISTERS, estimate_all, note_element
 
@@ -32,8 +33,8 @@ from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE,
 
 
 cdef enum:
-    MEMBER_BYTES = 32  # see `result_bytes`
-    SEEN_BYTES = 84  # the most that `Seen` takes for a member
+    INDEXED_BYTES = 64  # the most that an index takes for a member
+    FIRST_SEEN = 1 << 15  # the capacity that `Seen` starts with, at most
     ON_STACK = 8
     UNCHECKED_INDEXES = 128
     BATCH = 16  # members per batch of lookups
@@ -54,13 +55,17 @@ cdef struct Sources:
 
 cdef struct Seen:  # members of several sets
     Index index
-    char* digits  # the text of integer members, which the index points to
+    size_t room  # for so many more members
+    size_t numbers  # how many members of the sets are stored as integers
+    void** digits  # the previous such block, then the text of integer members, which the index points to
     char* next_digits
 
 
 cdef struct Outcome:
     bint stores, replies  # neither: only count
+    bint is_refused
     Draft draft
+    size_t unchecked_bytes  # of the draft
     int64_t count
     int64_t limit  # stop counting here; 0: no limit
 
@@ -124,7 +129,7 @@ cdef void _expect_questions(Sources* sources, int nth, size_t count) noexcept no
     cdef Member member = Member(NULL, 0, 0, 0)
     if count <= FEW or source.size <= FEW or is_big(source.record) or has_ints(source.record):
         return
-    if nth > UNCHECKED_INDEXES and not can_allocate(sizeof(Index) + SEEN_BYTES * source.size):
+    if nth > UNCHECKED_INDEXES and not can_allocate(sizeof(Index) + INDEXED_BYTES * source.size):
         return
     source.index = <Index*> allocate(sizeof(Index))
     open_index(source.index, source.size)
@@ -157,7 +162,7 @@ cdef int _chosen(const Source* source, Member* members, int count, bint is_there
 
 
 cdef inline bint _wants_more(const Outcome* outcome) noexcept nogil:
-    return not outcome.limit or outcome.count < outcome.limit
+    return not outcome.is_refused and (not outcome.limit or outcome.count < outcome.limit)
 
 
 cdef bint _give(Request request, Outcome* outcome, const Member* members, int count) noexcept nogil:
@@ -165,10 +170,13 @@ cdef bint _give(Request request, Outcome* outcome, const Member* members, int co
     cdef int nth
     outcome.count += count
     for nth in range(count if outcome.stores or outcome.replies else 0):
-        if outcome.stores:
+        if outcome.replies:
+            reply_member(request, &members[nth])
+        elif has_room_for_member(request, &outcome.unchecked_bytes, 0 if members[nth].text == NULL else members[nth].size):
             draft_member(&outcome.draft, &request.db.small, &members[nth])
         else:
-            reply_member(request, &members[nth])
+            outcome.is_refused = True
+            break
     return _wants_more(outcome)
 
 
@@ -176,28 +184,65 @@ cdef bint _give(Request request, Outcome* outcome, const Member* members, int co
 
 
 cdef void _open_seen(Seen* seen, const Source* sources, int count) noexcept nogil:
-    """Opens `seen` with capacity for all members of `count` sets."""
-    cdef size_t total = 0, numbers = 0
+    """Opens `seen` for the members of `count` sets. It grows on demand, since they may repeat."""
+    cdef size_t total = 0
     cdef int nth
+    seen.numbers, seen.digits = 0, NULL
     for nth in range(count):
         total += sources[nth].size
         if sources[nth].record != NULL and has_ints(sources[nth].record):
-            numbers += sources[nth].size
-    open_index(&seen.index, total)
-    seen.digits = seen.next_digits = <char*> allocate(max(numbers, <size_t> 1) * DIGITS_MAX)
+            seen.numbers += sources[nth].size
+    seen.room = min(total, <size_t> FIRST_SEEN)
+    open_index(&seen.index, seen.room)
+    _add_digits(seen)
 
 
-cdef bint _is_new(Seen* seen, Member* member) noexcept nogil:
-    """Whether a member is seen for the first time."""
-    if member.text == NULL:
-        spell(member, seen.next_digits)
-        seen.next_digits += member.size
-    return add_new(&seen.index, member.text, member.size)
+cdef void _add_digits(Seen* seen) noexcept nogil:
+    cdef void** block = <void**> allocate(sizeof(void*) + min(seen.numbers, seen.room) * DIGITS_MAX)
+    block[0] = seen.digits
+    seen.digits, seen.next_digits = block, <char*> &block[1]
+
+
+cdef bint _grow_seen(Request request, Seen* seen) noexcept nogil:
+    """Doubles the capacity; False if the request is refused."""
+    cdef Index old = seen.index  # too large to have its cells inside
+    cdef size_t cells = old.mask + 1, at
+    if not request.has_memory(2 * cells * sizeof(Cell) + min(seen.numbers, cells // 2) * DIGITS_MAX):
+        return False
+    open_index(&seen.index, cells)
+    for at in range(cells):
+        prefetch(old.cells[(at + 2 * BATCH) & old.mask].text)
+        if old.cells[at].text != NULL:
+            add_new(&seen.index, old.cells[at].text, old.cells[at].size)
+    close_index(&old)
+    seen.room = cells // 2
+    _add_digits(seen)
+    return True
+
+
+cdef int _remember(Request request, Outcome* outcome, Seen* seen, Member* members, int count) noexcept nogil:
+    """Adds members to `seen`, and keeps those that are new; returns how many."""
+    cdef int nth, kept = 0
+    cdef bint is_number
+    for nth in range(count):
+        if not seen.room and not _grow_seen(request, seen):
+            outcome.is_refused = True
+            return 0
+        is_number = members[nth].text == NULL
+        spell(&members[nth], seen.next_digits)
+        if add_new(&seen.index, members[nth].text, members[nth].size):
+            seen.next_digits += members[nth].size if is_number else 0
+            seen.room -= 1
+            members[kept] = members[nth]
+            kept += 1
+    return kept
 
 
 cdef void _close_seen(Seen* seen) noexcept nogil:
     close_index(&seen.index)
-    free(seen.digits)
+    while (block := seen.digits) != NULL:
+        seen.digits = <void**> block[0]
+        free(block)
 
 
 # The operations
@@ -235,7 +280,8 @@ cdef void _unite(Request request, Sources* sources, Outcome* outcome) noexcept n
     if outcome.stores or outcome.replies:
         open_cursor(&cursor, largest.record)
         while count := _next_members(&cursor, members):
-            _give(request, outcome, members, count)
+            if not _give(request, outcome, members, count):
+                return
     else:
         outcome.count = largest.size
     for nth in range(sources.count - 1):
@@ -247,7 +293,7 @@ cdef void _unite(Request request, Sources* sources, Outcome* outcome) noexcept n
 
 cdef void _add_others(Request request, Sources* sources, Outcome* outcome) noexcept nogil:
     """Adds the members that are not in the largest set, which is the last one."""
-    cdef int last = sources.count - 1, nth, at, count, chosen
+    cdef int last = sources.count - 1, nth, count
     cdef Cursor cursor
     cdef Member[BATCH] members
     cdef Seen seen  # only needed with several other sets
@@ -261,12 +307,7 @@ cdef void _add_others(Request request, Sources* sources, Outcome* outcome) noexc
         while count and _wants_more(outcome):
             count = _chosen(&sources.all[last], members, count, False)
             if last > 1:
-                chosen = 0
-                for at in range(count):
-                    if _is_new(&seen, &members[at]):
-                        members[chosen] = members[at]
-                        chosen += 1
-                count = chosen
+                count = _remember(request, outcome, &seen, members, count)
             _give(request, outcome, members, count)
             count = _next_members(&cursor, members)
     if last > 1:
@@ -290,15 +331,15 @@ cdef void _estimate_union(Request _request, Sources* sources, Outcome* outcome) 
     outcome.count = estimate_all(ranks)
 
 
-cdef size_t _gathered_count(const Sources* sources) noexcept nogil:
-    """How many members a difference collects from the other sets; 0 if it asks each of them instead."""
+cdef bint _asks_each(const Sources* sources) noexcept nogil:
+    """Whether a difference asks each of the other sets, rather than collect their members."""
     cdef size_t first = sources.all[0].size, others = 0, there = 0
     cdef int nth
     for nth in range(1, sources.count):
         others += sources.all[nth].size
         there += sources.all[nth].record != NULL
     # Redis's own estimate: a member's lookups stop at the first set that has it, so they cost half.
-    return 0 if first * (there + 1) // 2 <= first + others else others
+    return first * (there + 1) // 2 <= first + others
 
 
 cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcept nogil:
@@ -314,12 +355,12 @@ cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcep
         if sources.all[nth].record == first.record:
             return
     _sort(sources, 1)
-    asks_each = not _gathered_count(sources)
+    asks_each = _asks_each(sources)
     if asks_each:
         for nth in range(1, sources.count):
             _expect_questions(sources, nth, first.size)
     else:
-        _gather(&seen, sources)
+        _gather(request, outcome, &seen, sources)
         if outcome.stores and is_big(first.record):
             outcome.draft.big = new_set()  # Redis removes members from a copy, which stays a table
     open_cursor(&cursor, first.record)
@@ -336,17 +377,17 @@ cdef void _subtract(Request request, Sources* sources, Outcome* outcome) noexcep
         _close_seen(&seen)
 
 
-cdef void _gather(Seen* seen, const Sources* sources) noexcept nogil:
+cdef void _gather(Request request, Outcome* outcome, Seen* seen, const Sources* sources) noexcept nogil:
     """Collects the members of all sets but the first."""
     cdef Cursor cursor
-    cdef Member member
-    cdef int nth
+    cdef Member[BATCH] members
+    cdef int nth, count
     _open_seen(seen, &sources.all[1], sources.count - 1)
     for nth in range(1, sources.count):
         if sources.all[nth].size:
             open_cursor(&cursor, sources.all[nth].record)
-            while next_member(&cursor, &member):
-                _is_new(seen, &member)
+            while not outcome.is_refused and (count := _next_members(&cursor, members)):
+                _remember(request, outcome, seen, members, count)
 
 
 cdef int _unseen(const Seen* seen, Member* members, int count) noexcept nogil:
@@ -373,35 +414,14 @@ cdef int _reply_outcome(Request request, Operation operation) noexcept nogil:
     cdef Sources sources
     cdef Outcome outcome
     cdef size_t position = request.out_bytes
-    outcome.stores, outcome.replies, outcome.count, outcome.limit = False, True, 0, 0
+    memset(&outcome, 0, sizeof(Outcome))
+    outcome.replies = True
     request.prefetch_keys(1, 1)
-    if _read_sources(request, &sources, 1, request.argc - 1) and request.has_memory(_seen_bytes(&sources, operation)):
+    if _read_sources(request, &sources, 1, request.argc - 1):
         operation(request, &sources, &outcome)
         request.put_head(position, set_head(request), outcome.count)
     _close(&sources)
     return 0
-
-
-cdef size_t _seen_bytes(const Sources* sources, Operation operation) noexcept nogil:
-    """A union of three or more sets remembers the members of all but the largest."""
-    cdef size_t total = 0, largest = 0
-    cdef int nth
-    if operation == _subtract:
-        return SEEN_BYTES * _gathered_count(sources)
-    for nth in range(sources.count if operation == _unite and sources.count > 2 else 0):
-        total, largest = total + sources.all[nth].size, max(largest, sources.all[nth].size)
-    return SEEN_BYTES * (total - largest)
-
-
-cdef Operand _operand_at(const void* sources, int nth) noexcept nogil:
-    return Operand((<const Source*> sources)[nth].record, (<const Source*> sources)[nth].size)
-
-
-cdef bint _has_memory(Request request, const Sources* sources, Operation operation) noexcept nogil:
-    """Whether there is memory for the largest possible result; False if the request is refused."""
-    cdef size_t size
-    size = result_bytes(sources.all, sources.count, _operand_at, operation == _unite, operation == _intersect, MEMBER_BYTES)
-    return request.has_memory(size + _seen_bytes(sources, operation))
 
 
 cdef int _store_outcome(Request request, Operation operation, const char* event) noexcept nogil:
@@ -411,11 +431,16 @@ cdef int _store_outcome(Request request, Operation operation, const char* event)
     memset(&outcome, 0, sizeof(Outcome))
     outcome.stores = True
     request.prefetch_keys(1, 1)
-    is_read = _read_sources(request, &sources, 2, request.argc - 2) and _has_memory(request, &sources, operation)
+    is_read = _read_sources(request, &sources, 2, request.argc - 2)
     if is_read:
         operation(request, &sources, &outcome)
     _close(&sources)
-    return store_set(request, 1, &outcome.draft, event) if is_read else 0
+    if is_read and not outcome.is_refused:
+        return store_set(request, 1, &outcome.draft, event)
+    if outcome.draft.big != NULL:
+        release(&outcome.draft.big.head)
+    close_draft(&outcome.draft)
+    return 0
 
 
 cdef int sinter(Request request) noexcept nogil:
@@ -450,7 +475,7 @@ cdef int _reply_count(Request request, Operation operation) noexcept nogil:
         return request.reply_error(b"ERR numkeys should be greater than 0")
     if count > request.argc - 2:
         return request.reply_error(b"ERR Number of keys can't be greater than number of args")
-    outcome.stores, outcome.replies, outcome.count, outcome.limit = False, False, 0, 0
+    memset(&outcome, 0, sizeof(Outcome))
     cdef int arg = 2 + <int> count
     while arg < request.argc:
         if operation in (_unite, _estimate_union) and request.arg_is(arg, b"approx"):
@@ -462,7 +487,7 @@ cdef int _reply_count(Request request, Operation operation) noexcept nogil:
         if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &outcome.limit) or outcome.limit < 0:
             return request.reply_error(b"ERR LIMIT can't be negative")
         arg += 2
-    if _read_sources(request, &sources, 2, <int> count) and request.has_memory(_seen_bytes(&sources, operation)):
+    if _read_sources(request, &sources, 2, <int> count):
         operation(request, &sources, &outcome)
         if outcome.limit:
             outcome.count = min(outcome.count, outcome.limit)

@@ -1,29 +1,16 @@
-"""The most memory that a union, an intersection or a difference of sets or sorted sets takes."""
+"""Checks for memory while a result grows. The sources of a union or the like do not tell how large it will be."""
 
-from node.engine.core.records cimport value_bytes
-from node.engine.core.values cimport big_bytes
-
-
-cdef struct Operand:
-    const char* record  # NULL: the key is missing
-    size_t members
+from node.engine.request cimport LARGE_BYTES, Request
 
 
-ctypedef Operand (*OperandAt)(const void* sources, int nth) noexcept nogil
+cdef enum:
+    MEMBER_BYTES = 32  # what a member takes in a table, beyond its text
 
 
-cdef inline size_t result_bytes(
-    const void* sources, int count, OperandAt operand_at, bint unites, bint intersects, size_t member_bytes
-) noexcept nogil:
-    """`member_bytes` is what building the result takes for a member, beyond its size in a source."""
-    cdef size_t size = 0
-    cdef int nth, first = 0
-    cdef Operand operand
-    for nth in range(1, count if intersects else 0):
-        if operand_at(sources, nth).members < operand_at(sources, first).members:
-            first = nth
-    for nth in range(first, count if unites else first + 1):
-        operand = operand_at(sources, nth)
-        if operand.record != NULL:
-            size += value_bytes(operand.record) + big_bytes(operand.record) + member_bytes * operand.members
-    return size
+cdef inline bint has_room_for_member(Request request, size_t* unchecked_bytes, size_t size) noexcept nogil:
+    """False if the request is refused. `unchecked_bytes` starts at 0."""
+    unchecked_bytes[0] += size + MEMBER_BYTES
+    if unchecked_bytes[0] <= LARGE_BYTES:
+        return True
+    size, unchecked_bytes[0] = unchecked_bytes[0], 0
+    return request.has_memory(size)

@@ -15,8 +15,9 @@ from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
+from node.engine.core.values cimport release
 from node.engine.request cimport Key, Request
-from node.engine.sets.sizing cimport Operand, result_bytes
+from node.engine.sets.sizing cimport has_room_for_member
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as SetCursor, Member as SetMember, has_member, is_set, next_member as next_in_set,
     open_cursor as open_set, set_length, spell,
@@ -33,7 +34,7 @@ from node.registry.spec import ACCESS, DENYOOM, OW, READONLY, RO, UPDATE, WRITE,
 
 
 cdef enum:
-    MEMBER_BYTES = 64  # see `result_bytes`
+    ORDER_BYTES = 40  # what `order_all` takes for a member
     SUM = 0
     MIN = 1
     MAX = 2
@@ -66,6 +67,11 @@ cdef struct Operands:
     bint names_count  # even if another AGGREGATE follows
     int form  # of the reply
     int64_t limit
+
+
+cdef struct Result:
+    BigZset* zset  # not yet ordered
+    size_t unchecked_bytes
 
 
 # Arguments
@@ -216,16 +222,18 @@ cdef inline double _aggregated(int aggregate, double total, double score) noexce
     return score if score > total else total
 
 
-cdef void _add(BigZset* result, const Member* member, double score) noexcept nogil:
-    """Inserts a new member."""
+cdef bint _add(Request request, Result* result, const Member* member, double score) noexcept nogil:
+    """Inserts a new member; False if the request is refused."""
+    if not has_room_for_member(request, &result.unchecked_bytes, member.size):
+        return False
     insert(
-        &result.table, new_record(member.text, member.size, DOUBLE, <const char*> &score, 8, 0, NULL),
+        &result.zset.table, new_record(member.text, member.size, DOUBLE, <const char*> &score, 8, 0, NULL),
         hash_of(member.text, member.size)
     )
+    return True
 
 
-cdef BigZset* _union(Operands* operands) noexcept nogil:
-    cdef BigZset* result = new_zset()
+cdef bint _union(Request request, Operands* operands, Result* result) noexcept nogil:
     cdef const Source* source
     cdef Members members
     cdef Member member
@@ -239,18 +247,17 @@ cdef BigZset* _union(Operands* operands) noexcept nogil:
         _open(&members, source)
         while _next(&members, &member):
             score, hashed = _weighted(member.score, source.weight), hash_of(member.text, member.size)
-            entry = find(&result.table, member.text, member.size, hashed)
+            entry = find(&result.zset.table, member.text, member.size, hashed)
             if entry == NULL:
-                _add(result, &member, score)
+                if not _add(request, result, &member, score):
+                    return False
             else:
                 score = _aggregated(operands.aggregate, double_of(record_at(entry)), score)
                 memcpy(value_of(record_at(entry)), &score, 8)
-    order_all(result)
-    return result
+    return True
 
 
-cdef BigZset* _intersection(Operands* operands) noexcept nogil:
-    cdef BigZset* result = new_zset()
+cdef bint _intersection(Request request, Operands* operands, Result* result) noexcept nogil:
     cdef Members members
     cdef Member member
     cdef double total, found
@@ -264,13 +271,12 @@ cdef BigZset* _intersection(Operands* operands) noexcept nogil:
                 break
             total = _aggregated(operands.aggregate, total, found * operands.sources[nth].weight)
         else:
-            _add(result, &member, total)
-    order_all(result)
-    return result
+            if not _add(request, result, &member, total):
+                return False
+    return True
 
 
-cdef BigZset* _difference(Operands* operands) noexcept nogil:
-    cdef BigZset* result = new_zset()
+cdef bint _difference(Request request, Operands* operands, Result* result) noexcept nogil:
     cdef Members members
     cdef Member member
     cdef double found
@@ -281,26 +287,25 @@ cdef BigZset* _difference(Operands* operands) noexcept nogil:
             if operands.sources[nth].size and _find(&operands.sources[nth], &member, &found):
                 break
         else:
-            _add(result, &member, member.score)
-    order_all(result)
-    return result
+            if not _add(request, result, &member, member.score):
+                return False
+    return True
 
 
 # Commands
 
 
-ctypedef BigZset* (*Operation)(Operands* operands) noexcept nogil
+ctypedef bint (*Operation)(Request request, Operands* operands, Result* result) noexcept nogil
 
 
-cdef Operand _operand_at(const void* sources, int nth) noexcept nogil:
-    return Operand((<const Source*> sources)[nth].record, (<const Source*> sources)[nth].size)
-
-
-cdef bint _has_memory(Request request, const Operands* operands, Operation operation) noexcept nogil:
-    """Whether there is memory for the largest possible result; False if the request is refused."""
-    return request.has_memory(
-        result_bytes(operands.sources, operands.count, _operand_at, operation == _union, operation == _intersection, MEMBER_BYTES)
-    )
+cdef BigZset* _computed(Request request, Operands* operands, Operation operation) noexcept nogil:
+    """NULL if the request is refused."""
+    cdef Result result = Result(new_zset(), 0)
+    if operation(request, operands, &result) and request.has_memory(ORDER_BYTES * result.zset.table.count):
+        order_all(result.zset)
+        return result.zset
+    release(&result.zset.head)
+    return NULL
 
 
 cdef int _reply_result(Request request, Operation operation, int options, const char* none) noexcept nogil:
@@ -308,8 +313,7 @@ cdef int _reply_result(Request request, Operation operation, int options, const 
     cdef BigZset* result
     cdef char* record
     cdef Span span
-    if _read_operands(request, &operands, 1, options, none) and _has_memory(request, &operands, operation):
-        result = operation(&operands)
+    if _read_operands(request, &operands, 1, options, none) and (result := _computed(request, &operands, operation)) != NULL:
         record = new_record(NULL, 0, VALUE, <const char*> &result, 8, 0, NULL)
         span.start, span.stop = 0, result.ranking.count
         reply_span(request, record, span, False, operands.form)
@@ -323,8 +327,8 @@ cdef int _store_result(
 ) noexcept nogil:
     cdef Operands operands
     cdef BigZset* result = NULL
-    if _read_operands(request, &operands, 2, options, none) and _has_memory(request, &operands, operation):
-        result = operation(&operands)
+    if _read_operands(request, &operands, 2, options, none):
+        result = _computed(request, &operands, operation)
     _close(&operands)
     if result != NULL:
         store_zset(request, 1, result, event)
