@@ -216,3 +216,13 @@ def test_a_union_of_many_sets_of_integers_or_strings(node, call):
         {str(one).encode() for each in sets for one in each}
     )
     assert is_equal
+
+
+def test_a_long_sort_key_is_folded_in_pieces(node, call):
+    call("FT.CREATE", "i", "SCHEMA", "t", "TEXT", "NOINDEX", "SORTABLE")
+    text = "İ ΟΔΟΣ CAFÉ " * 300_000 + "É"
+    with room_of(node.process.pid, 100 * MB):
+        call("HSET", "k", "t", text)
+        assert call("FT.SEARCH", "i", "*", *COUNT) == [1]
+    is_equal = call("FT.AGGREGATE", "i", "*", "SORTBY", 1, "@t")[1][1] == text.lower().encode()
+    assert is_equal

@@ -9,6 +9,7 @@ from node.engine.core.buffer cimport append, close, reserve
 from node.search.index.room cimport need_room
 
 cdef enum:
+    PIECE_BYTES = 64 << 10
     UNICODE_COPIES = 20  # `str.lower` takes 12 bytes for a character, and each of its two strings up to 4
     DISTANCE_MAX = 4
     BAND = 2 * DISTANCE_MAX + 3
@@ -16,6 +17,25 @@ cdef enum:
 cdef bint[256] _is_letter
 for _byte in range(256):
     _is_letter[_byte] = _byte > 127 or chr(_byte).isalnum() or _byte == ord("_")
+
+
+cdef inline bytes _lowered(const char* text, size_t size):
+    need_room(UNICODE_COPIES * size)
+    return text[:size].decode("utf-8", "surrogateescape").lower().encode("utf-8", "surrogateescape")
+
+
+cdef bytes _lowered_in_pieces(const Buffer* text):
+    """Pieces end at white space, since a sigma's lower case depends on its neighbours."""
+    cdef size_t start = 0, end
+    cdef list pieces = []
+    need_room(4 * text.size)
+    while start < text.size:
+        end = min(start + PIECE_BYTES, text.size)
+        while end < text.size and <unsigned char> text.start[end] > c" ":
+            end += 1
+        pieces.append(_lowered(text.start + start, end - start))
+        start = end
+    return b"".join(pieces)
 
 
 cdef int fold_in_place(Buffer* text) except -1:
@@ -27,8 +47,7 @@ cdef int fold_in_place(Buffer* text) except -1:
         bits |= start[at]
         start[at] += 32 * (c"A" <= start[at] <= c"Z")
     if bits > 127:
-        need_room(UNICODE_COPIES * text.size)
-        folded = text.start[:text.size].decode("utf-8", "surrogateescape").lower().encode("utf-8", "surrogateescape")
+        folded = _lowered(text.start, text.size) if text.size <= PIECE_BYTES else _lowered_in_pieces(text)
         text.size = 0
         append(text, <const char*> folded, len(folded))
     return 0
