@@ -3,13 +3,15 @@
 As for strings (`node.memory.compression`), a node that may hold compressed lists puts a hint in its files:
 the memory that its data would take with plain lists. If that comes near maxmemory, the loading node borrows a
 depth until the load ends. A list keeps the depth that it was built with, so the load cannot decide later.
-An AOF's size therefore stands in for what its commands will add.
+An AOF's size therefore stands in for what its commands will add. That is no bound while the directive is on,
+since RESTORE and COPY are short. A hint from that time is *open*, and an AOF with one always borrows.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from math import inf
 
 from node.base.integers import parse_integer
 from node.base.state import StateFlag
@@ -24,6 +26,8 @@ from node.memory.compression import LISTS_HINT, NEAR_LIMIT
 from node.persistence.aof.writer import AofWriter
 from node.persistence.loading import LoadProgress
 from node.persistence.snapshot import COMPRESSION_FIELD, COMPRESSION_TAG
+
+_OPEN = b"+"  # ends a hint
 
 
 class ListCompression:
@@ -43,27 +47,30 @@ class ListCompression:
         loading.on_ready.append(self._end_borrowing)
 
     def saved_records(
-        self, writer: RdbWriter, when: int, _dialect: RdbDialect, _is_sync: bool
+        self, writer: RdbWriter, when: int, _dialect: RdbDialect, is_sync: bool
     ) -> Iterator[bytes]:
         is_due = when == BEFORE_KEYS and self._may_hold_lists()
-        return iter([writer.aux(COMPRESSION_FIELD, _hint())] if is_due else ())
+        return iter([writer.aux(COMPRESSION_FIELD, _hint(self._is_on() and not is_sync))] if is_due else ())
 
     def saved_commands(self) -> Iterator[bytes]:
-        return iter([_annotation()] if self._may_hold_lists() else ())
+        return iter([_annotation(self._is_on())] if self._may_hold_lists() else ())
 
     def hint_in_aof(self) -> None:
         if self._may_hold_lists():
-            self._aof.add_hint(_annotation)
+            self._aof.add_hint(_open_annotation if self._is_on() else _annotation)
+
+    def _is_on(self) -> bool:
+        return self._config[directives.LIST_COMPRESS_DEPTH] > 0
 
     def _may_hold_lists(self) -> bool:
-        return bool(self._config[directives.LIST_COMPRESS_DEPTH] or saved_bytes())
+        return self._is_on() or bool(saved_bytes())
 
     def _take_hint(self, hint: bytes) -> None:
         if not hint.startswith(LISTS_HINT) or self._databases[0].limits.list_compress_depth:
             return
-        size_bytes = parse_integer(hint.removeprefix(LISTS_HINT)) or 0
+        size_bytes: float = parse_integer(hint.removeprefix(LISTS_HINT).removesuffix(_OPEN)) or 0
         if self._config[directives.APPENDONLY]:
-            size_bytes += self._loading.total_bytes
+            size_bytes += inf if hint.endswith(_OPEN) else self._loading.total_bytes
         if 0 < (1 - NEAR_LIMIT) * self._config[directives.MAXMEMORY] < size_bytes:
             self._log.notice("Compressing the loaded lists, which may not fit in maxmemory otherwise.")
             self._set_depth(1)
@@ -79,9 +86,13 @@ class ListCompression:
             database.limits = limits
 
 
-def _hint() -> bytes:
-    return b"%b%d" % (LISTS_HINT, counted_bytes() + saved_bytes())
+def _hint(is_open: bool) -> bytes:
+    return b"%b%d%b" % (LISTS_HINT, counted_bytes() + saved_bytes(), _OPEN * is_open)
 
 
-def _annotation() -> bytes:
-    return b"#%b%b\r\n" % (COMPRESSION_TAG, _hint())
+def _annotation(is_open: bool = False) -> bytes:
+    return b"#%b%b\r\n" % (COMPRESSION_TAG, _hint(is_open))
+
+
+def _open_annotation() -> bytes:
+    return _annotation(is_open=True)

@@ -81,3 +81,29 @@ def test_they_load_plain_once_they_fit() -> None:
         client.save()
         node.restart()
         assert node.call("MEMORY", "USAGE", 0) > PLAIN_BYTES
+
+
+@pytest.mark.parametrize("has_base", [False, True])
+def test_a_short_aof_compresses_its_copies_of_them(has_base: bool) -> None:
+    with (
+        Node(config=CACHE | {"appendonly": "yes"}) as node,
+        Redis(port=node.port, socket_timeout=60) as client,
+    ):
+
+        def rewrite() -> None:
+            client.bgrewriteaof()
+            wait_until(lambda: not client.info()["aof_rewrite_in_progress"])
+
+        client.config_set("list-compress-depth", 1)
+        push(node, 0)
+        if has_base:
+            rewrite()
+        for key in range(1, COUNT):
+            client.copy(0, key)
+        node.restart()
+        assert_complete(node)
+        client.delete(*range(1, COUNT))
+        wait_until(lambda: not client.info()["lazyfree_pending_objects"])
+        rewrite()
+        node.restart()
+        assert node.call("MEMORY", "USAGE", 0) > PLAIN_BYTES
