@@ -90,6 +90,10 @@ class DeferredEntries:
     def _other_bytes(self) -> int:
         return self._data_bytes() - self._indexes.scanned_bytes()
 
+    def written_bytes(self) -> int:
+        """The growth since `begin` that is not the scan's."""
+        return self._other_bytes() - self._initial_bytes
+
     def begin(self, old_bytes: int | None) -> None:
         """`old_bytes` of the indexes are for other keys. None means that the keys alone do not fit."""
         if not self.is_growing:
@@ -101,7 +105,7 @@ class DeferredEntries:
         """Defers an excess as far as new entries explain it. Their size may be off by `error_bytes`."""
         self.is_growing = self._indexes.is_indexing()
         if self._changes.total != self._change_count:
-            over_bytes -= max(self._other_bytes() - self._initial_bytes - _READERS_BYTES, 0)
+            over_bytes -= max(self.written_bytes() - _READERS_BYTES, 0)
         if over_bytes <= 0:
             return
         live_bytes = max(self._indexes.live_bytes(), 0)

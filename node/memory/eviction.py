@@ -405,8 +405,10 @@ class Eviction:
         if over_bytes <= 0 and self.is_allowed():
             state.is_eviction_due = False
         if self._entries.is_growing and (unbuilt_bytes := self._unbuilt_bytes()):
-            over_bytes += unbuilt_bytes
-            is_full = over_bytes > 0
+            # The estimate may be outdated, so some growth is always allowed.
+            beyond_bytes = self._entries.written_bytes() + incoming_bytes - self._growth_bytes()
+            taken_bytes = min(over_bytes + unbuilt_bytes, beyond_bytes)
+            over_bytes, is_full = max(over_bytes, taken_bytes), is_full or taken_bytes > 0
         state.set(StateFlag.OUT_OF_MEMORY, is_full)
         state.memory_limit_bytes = counted - over_bytes
         wait_bytes = _PURGE_STEP_BYTES if self._is_purging else _WAIT_BYTES

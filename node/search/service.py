@@ -268,7 +268,7 @@ class Search:
     def unbuilt_bytes(self) -> int:
         """Estimates what the indexes have yet to take for the keys of a file."""
         waiting = (index for index in self.indexes.values() if index.expected_bytes)
-        return sum(max(index.expected_bytes - index.memory_bytes(), 0) for index in waiting)
+        return sum(max(index.expected_bytes - index.needed_bytes(), 0) for index in waiting)
 
     def scanned_bytes(self) -> int:
         return Index.scanned_bytes

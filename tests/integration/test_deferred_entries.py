@@ -195,3 +195,17 @@ def test_the_entries_of_a_copied_document_evict_nothing(way: str) -> None:
         client.set("new", 1)
         assert client.dbsize() == 3
         assert info(node)["mem_indexes_deferred"]
+
+
+def test_an_outdated_size_of_an_index_refuses_no_small_write() -> None:
+    config = {"appendonly": "yes", "maxmemory": "40mb"}
+    with Node(config=config) as node, Redis(port=node.port, socket_timeout=60) as client:
+        client.config_set("maxmemory", 0)
+        node.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT", "s", "TEXT", "NOINDEX", "SORTABLE")
+        node.call("EVAL", FILL_WITH_RARE_WORDS, 1, "{b}", 2 * COUNT)
+        client.hset("gone", "s", "x" * 40_000_000)
+        client.bgrewriteaof()
+        wait_until(lambda: not info(node)["aof_rewrite_in_progress"])
+        client.delete("gone")
+        node.restart()
+        assert client.set("new", 1)

@@ -221,8 +221,9 @@ class Index:
         return sum(sizes) + self._forms_bytes()
 
     def needed_bytes(self) -> int:
-        """Estimates what a copy of the present entries takes."""
-        return self.memory_bytes() - self.indexer.dead_bytes - self.indexer.vacant_bytes
+        """Estimates what a copy of the present entries takes of maxmemory."""
+        exempt_bytes = sum(each.exempt_bytes() for each in self._terms())
+        return self.memory_bytes() - exempt_bytes - self.indexer.dead_bytes - self.indexer.vacant_bytes
 
     def _forms_bytes(self) -> int:
         return len(self.stems.forms) * _STEM_BYTES + len(self.sounds.words) * _SOUND_BYTES

@@ -306,6 +306,10 @@ cdef class Terms:
     def memory_bytes(self):
         return self._bytes + table_bytes(&self._table) + ranking_bytes(&self._order)
 
+    def exempt_bytes(self):
+        """Estimates the part of `memory_bytes` that does not count toward maxmemory."""
+        return self.memory_bytes() - self.counted_bytes
+
     cdef Postings* add(self, const char* name, size_t size, uint64_t hashed, uint32_t doc, int field, uint32_t position) noexcept:
         cdef uint64_t* entry = find(&self._table, name, size, hashed)
         cdef Postings empty
