@@ -130,7 +130,8 @@ def eviction_risk(replica: Member, primary: Member) -> str:
     else:
         room_bytes = own.limit_bytes
     if theirs.limit_bytes <= own.limit_bytes and not _evicts_more(own, primary.view):
-        room_bytes += max((own.index_bytes or 0) - (theirs.index_bytes or 0), 0)  # a promotion defers them
+        larger_bytes = max((own.index_bytes or 0) - (theirs.index_bytes or 0), 0)
+        room_bytes += min(larger_bytes, int(replica.view.info.get("mem_indexes_deferrable", 0)))
     if not own.evicts or not primary.view.key_count or own.used_bytes <= room_bytes:
         return ""
     return (

@@ -18,6 +18,10 @@ _READERS_BYTES = 2 << 20  # for the connections and first commands of clients th
 _SPARE_BYTES = 64 << 20  # of the machine's or container's memory
 
 
+def has_spare_memory() -> bool:
+    return can_allocate(_SPARE_BYTES)
+
+
 class IndexProgress(Protocol):
     """See `node.search.service`."""
 
@@ -110,13 +114,13 @@ class DeferredEntries:
             return
         live_bytes = max(self._indexes.live_bytes(), 0)
         most_bytes = min(error_bytes, live_bytes)
-        if self._old_bytes is not None and can_allocate(_SPARE_BYTES):
+        if self._old_bytes is not None and has_spare_memory():
             most_bytes += max(live_bytes - max(self._old_bytes, 0), 0)
         self._grant(max(self.size_bytes, min(self.size_bytes + over_bytes, most_bytes)))
 
     def add(self, size_bytes: int) -> None:
         """Defers entries that no scan has built."""
-        if size_bytes > 0 and can_allocate(_SPARE_BYTES):
+        if size_bytes > 0 and has_spare_memory():
             self._grant(self.size_bytes + size_bytes)
 
     def _grant(self, size_bytes: int) -> None:

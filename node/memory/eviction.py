@@ -75,7 +75,7 @@ from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.engine.keyspace.repack import RepackWalk
 from node.memory.compression import Compression
-from node.memory.deferred import USE_BYTES, DeferredEntries, DeferredUses, IndexProgress
+from node.memory.deferred import USE_BYTES, DeferredEntries, DeferredUses, IndexProgress, has_spare_memory
 from node.observe.access import AccessRecorder
 from node.observe.info import Derived, Fields, If, Of, Sources
 from node.observe.memory import MemoryWatch
@@ -668,7 +668,15 @@ class Eviction:
         """Fields of INFO memory, for a node with search indexes."""
         if not self._limit_bytes:
             return ()
-        return ("mem_indexes", self._indexes.live_bytes()), ("mem_indexes_deferred", self._entries.size_bytes)
+        live_bytes = self._indexes.live_bytes()
+        most_bytes = (
+            live_bytes if has_spare_memory() else min(live_bytes, int(DEAD_SHARE * self._limit_bytes))
+        )
+        return (
+            ("mem_indexes", live_bytes),
+            ("mem_indexes_deferred", self._entries.size_bytes),
+            ("mem_indexes_deferrable", most_bytes),
+        )
 
     def _harmless_bytes(self) -> int:
         """All memory that evicts nothing."""
