@@ -226,3 +226,11 @@ def test_a_long_sort_key_is_folded_in_pieces(node, call):
         assert call("FT.SEARCH", "i", "*", *COUNT) == [1]
     is_equal = call("FT.AGGREGATE", "i", "*", "SORTBY", 1, "@t")[1][1] == text.lower().encode()
     assert is_equal
+
+
+def test_a_refused_union_leaves_room_for_other_requests(node, call):
+    call("EVAL", "for i = 1, 2e5 do redis.call('SADD', 'a', i .. ('x'):rep(480)) end", 0)
+    with room_of(node.process.pid, 80 * MB):
+        for _ in range(3):
+            assert str(call("SUNIONSTORE", "new", "a")).startswith("OOM")
+        assert call("APPEND", "new", bytes(2 * MB)) == 2 * MB

@@ -18,10 +18,9 @@ from node.engine.core.index cimport Cell, Index, add_new, close_index, is_indexe
 from node.engine.core.memory cimport allocate, free, prefetch
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport is_big
-from node.engine.core.values cimport release
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.sets.common cimport read_set, reply_member, set_head, store_set
-from node.engine.sets.sizing cimport has_room_for_member
+from node.engine.sets.sizing cimport free_refused, has_room_for_member
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor, Draft, Member, close_draft, prefetch_members, draft_member, has_ints, has_member, new_set, next_member,
     open_cursor, set_length, spell,
@@ -65,7 +64,7 @@ cdef struct Outcome:
     bint stores, replies  # neither: only count
     bint is_refused
     Draft draft
-    size_t unchecked_bytes  # of the draft
+    size_t built_bytes  # of the draft
     int64_t count
     int64_t limit  # stop counting here; 0: no limit
 
@@ -172,7 +171,7 @@ cdef bint _give(Request request, Outcome* outcome, const Member* members, int co
     for nth in range(count if outcome.stores or outcome.replies else 0):
         if outcome.replies:
             reply_member(request, &members[nth])
-        elif has_room_for_member(request, &outcome.unchecked_bytes, 0 if members[nth].text == NULL else members[nth].size):
+        elif has_room_for_member(request, &outcome.built_bytes, 0 if members[nth].text == NULL else members[nth].size):
             draft_member(&outcome.draft, &request.db.small, &members[nth])
         else:
             outcome.is_refused = True
@@ -438,7 +437,7 @@ cdef int _store_outcome(Request request, Operation operation, const char* event)
     if is_read and not outcome.is_refused:
         return store_set(request, 1, &outcome.draft, event)
     if outcome.draft.big != NULL:
-        release(&outcome.draft.big.head)
+        free_refused(&outcome.draft.big.head)
     close_draft(&outcome.draft)
     return 0
 

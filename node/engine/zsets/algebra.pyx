@@ -15,9 +15,8 @@ from node.engine.core.doubles cimport parse_double
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.records cimport DOUBLE, VALUE, double_of, free_record, new_record, value_of
-from node.engine.core.values cimport release
 from node.engine.request cimport Key, Request
-from node.engine.sets.sizing cimport has_room_for_member
+from node.engine.sets.sizing cimport free_refused, has_room_for_member
 from node.engine.sets.value cimport (
     DIGITS_MAX, Cursor as SetCursor, Member as SetMember, has_member, is_set, next_member as next_in_set,
     open_cursor as open_set, set_length, spell,
@@ -71,7 +70,7 @@ cdef struct Operands:
 
 cdef struct Result:
     BigZset* zset  # not yet ordered
-    size_t unchecked_bytes
+    size_t built_bytes
 
 
 # Arguments
@@ -224,7 +223,7 @@ cdef inline double _aggregated(int aggregate, double total, double score) noexce
 
 cdef bint _add(Request request, Result* result, const Member* member, double score) noexcept nogil:
     """Inserts a new member; False if the request is refused."""
-    if not has_room_for_member(request, &result.unchecked_bytes, member.size):
+    if not has_room_for_member(request, &result.built_bytes, member.size):
         return False
     insert(
         &result.zset.table, new_record(member.text, member.size, DOUBLE, <const char*> &score, 8, 0, NULL),
@@ -304,7 +303,7 @@ cdef BigZset* _computed(Request request, Operands* operands, Operation operation
     if operation(request, operands, &result) and request.has_memory(ORDER_BYTES * result.zset.table.count):
         order_all(result.zset)
         return result.zset
-    release(&result.zset.head)
+    free_refused(&result.zset.head)
     return NULL
 
 
