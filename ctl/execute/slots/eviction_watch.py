@@ -111,11 +111,12 @@ class EvictionWatch:
         """Raises CtlError if `commands` do not fit on `node`."""
         if (capacity := await self._capacity_of(node)) is None or _surely_fit(commands, capacity):
             return
-        if not commands and capacity.used_bytes > capacity.limit_bytes:
+        is_over = capacity.used_bytes > capacity.limit_bytes
+        if is_over and not commands:
             raise CtlError(f"{node} is above its maxmemory and is about to evict keys", REMEDY)
         limits = await self._limits_of(node)
         if shortage := capacity.shortage(sum(_needed_bytes(each, capacity, limits) for each in commands)):
-            raise CtlError(shortage, REMEDY)
+            raise CtlError(shortage + ", so it may now evict keys" * is_over, REMEDY)
 
     async def portion(self, node: Address, commands: Sequence[Arguments]) -> int:
         """How many of the first commands leave ample room. Raises CtlError if not even one fits."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -116,3 +117,22 @@ def test_a_replica_whose_lists_have_plain_ends_is_promoted(ctl: Any, free_run) -
     wait_until(lambda: replica.info()["used_memory"] < 18 << 20)
     ctl("failover", str(port))
     assert_nothing_evicted(replica)
+
+
+def test_a_live_import_says_that_it_has_overfilled_a_cache(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port := free_run(1)))
+    target = Redis(port=port, socket_timeout=60)
+    target.config_set("maxmemory", "7mb", "maxmemory-policy", "allkeys-lru")
+    with Node(config={"repl-diskless-sync-delay": 0}) as node, ThreadPoolExecutor() as pool:
+        node.call("SET", "first", 1)
+
+        def write() -> None:
+            wait_until(lambda: target.exists("first"))
+            node.call("SETBIT", "long", 100 << 20, 1)
+            wait_until(lambda: "cmdstat_setbit" in target.info("commandstats"))
+            node.call("SET", "last", 1)
+
+        writing = pool.submit(write)
+        said = ctl("import", f"127.0.0.1:{node.port}", "--live", "--yes", status=1)
+        writing.result()
+    assert "may now evict keys" in " ".join(said.split())
