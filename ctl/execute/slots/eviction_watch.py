@@ -12,6 +12,7 @@ import trio
 from ctl.errors import CtlError
 from ctl.execute.duplicate_keys import asking
 from ctl.execute.fleet import Fleet
+from ctl.execute.rdb import kind_in
 from ctl.execute.slots.stored_size import GROWTH_MAX, encoding_limits, is_string, stored_bytes
 from ctl.plan.capacity import (
     COMPRESSIBLE_BYTES,
@@ -74,10 +75,10 @@ def _surely_fit(commands: Sequence[Arguments], capacity: Capacity) -> bool:
 
 
 def _has_any_size(command: Arguments) -> bool:
-    """The payload of a module's type may state a capacity, so its length is no bound."""
+    """The payload of a module's type may state a capacity, so its length is no bound. JSON is text."""
     match command:
         case ["RESTORE", _, _, bytes(payload), *_]:
-            return payload.startswith(bytes([MODULE]))
+            return payload.startswith(bytes([MODULE])) and kind_in(payload) != "type ReJSON-RL"
     return False
 
 
