@@ -32,9 +32,9 @@ from ctl.plan.failover import (
     Mode,
     after_override,
     already_promoted,
-    better_sibling,
     lacking,
     majority_remedy,
+    newer_elsewhere,
     plan_failover,
     possible_loss,
     require_complete,
@@ -108,7 +108,7 @@ def command(
         require_complete(run(lambda: look(where)), planned.replica.node_id)  # that may have taken minutes
     else:
         is_durable = planned.replica.view and planned.replica.view.record_state in ("active", "missing")
-        is_outdated = planned.replica.link_state != "up" and better_sibling(snapshot, planned.replica)
+        is_outdated = planned.replica.link_state != "up" and newer_elsewhere(snapshot, planned.replica)
         if not as_json and (is_durable or is_outdated):
             warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")
         if has_skipped(planned.replica):

@@ -22,7 +22,7 @@ from ctl.plan.only_copy import require_filled
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.plan.voters import FORCE, is_gone, lost_majority, surviving_voters
 from ctl.snapshot import Address, ClusterSnapshot, Member, majority_of, owners
-from ctl.text import listed
+from ctl.text import count, listed
 from gossip.slots import SlotSet, key_slot
 
 Mode = Literal["graceful", "force", "takeover"]
@@ -88,6 +88,8 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
     if primary is None:
         raise PlanError(f"{replica.name} is a replica of an unknown node")
     if mode != "graceful":
+        if member.is_primary:
+            _require_ranking(snapshot, replica)
         require_filled(snapshot, replica, primary)
     if mode != "takeover":
         require_majority(snapshot)
@@ -109,6 +111,15 @@ def plan_failover(snapshot: ClusterSnapshot, name: str, mode: Mode) -> Failover:
         require_no_skew([replica], [primary])
     _require_data(replica, mode)
     return Failover(replica, primary, mode)
+
+
+def _require_ranking(snapshot: ClusterSnapshot, best: Member) -> None:
+    if others := _unranked_siblings(snapshot, best):
+        sizes = (f"{m.name} has {count(m.view.key_count, 'key')}" for m in (best, *others) if m.view)
+        raise PlanError(
+            f"the replicas share no history, so either may have the newer data: {listed(sizes)}",
+            "Name the one that was connected last; their logs tell. The others will copy it.",
+        )
 
 
 def require_complete(snapshot: ClusterSnapshot, replica: str) -> None:
@@ -169,7 +180,7 @@ def require_majority(snapshot: ClusterSnapshot) -> None:
 def _takeovers(snapshot: ClusterSnapshot) -> list[str]:
     """The command that replaces each lost primary with a live replica."""
     return [
-        f"`ctl cluster failover {best_replica(snapshot, member).name} --takeover`"
+        f"`ctl cluster failover {failover_name(snapshot, member)} --takeover`"
         for member in snapshot.slot_owners
         if is_gone(snapshot, member) and any(each.reachable for each in snapshot.replicas_of(member.node_id))
     ]
@@ -245,8 +256,8 @@ def _most_advanced(nodes: Sequence[Member]) -> Member:
     return reduce(lambda best, each: each if _is_ahead(each, best) else best, nodes)
 
 
-def _is_ahead(node: Member, other: Member) -> bool:
-    """Offsets count only within one history. Otherwise the later link wins, or else the number of keys."""
+def _is_ahead(node: Member, other: Member) -> bool | None:
+    """Offsets count only within one history. Otherwise the later link wins; None if that is unknown."""
     ours, theirs = node.view, other.view
     is_linked = "up" in (node.link_state, other.link_state)
     if ours and theirs and not (is_linked or ours.data_position or theirs.data_position):
@@ -255,15 +266,29 @@ def _is_ahead(node: Member, other: Member) -> bool:
             down_s = [int(view.info.get("master_link_down_since_seconds", -1)) for view in (ours, theirs)]
             if min(down_s) >= 0 and down_s[0] != down_s[1]:
                 return down_s[0] < down_s[1]
-            return ours.key_count > theirs.key_count
+            return None if ours.key_count and theirs.key_count else ours.key_count > theirs.key_count
     return _data_of(node) > _data_of(other)
 
 
-def better_sibling(snapshot: ClusterSnapshot, replica: Member) -> Member | None:
-    """The most advanced reachable replica of the same primary, unless that is this one."""
+def _unranked_siblings(snapshot: ClusterSnapshot, replica: Member) -> list[Member]:
+    """The replicas of the same primary whose data may be newer or older, as after a restart from an AOF."""
+    siblings = snapshot.replicas_of(replica.line.primary_id or "")
+    return [each for each in siblings if _is_ahead(each, replica) is None]
+
+
+def failover_name(snapshot: ClusterSnapshot, primary: Member) -> str:
+    """The node to name in a hint. If that is the primary, `failover` lists the candidates."""
+    best = best_replica(snapshot, primary)
+    return primary.name if _unranked_siblings(snapshot, best) else best.name
+
+
+def newer_elsewhere(snapshot: ClusterSnapshot, replica: Member) -> str:
+    """A sentence if another reachable replica of the same primary is ahead, or may be."""
     siblings = [each for each in snapshot.replicas_of(replica.line.primary_id or "") if each.reachable]
-    best = _most_advanced([replica, *siblings])
-    return None if best is replica else best
+    if (best := _most_advanced([replica, *siblings])) is not replica:
+        return f"{best.name} has more data."
+    others = _unranked_siblings(snapshot, replica)
+    return f"{listed(each.name for each in others)} may have newer data." if others else ""
 
 
 def _data_of(node: Member) -> tuple[bool, tuple[int, int]]:
@@ -282,8 +307,7 @@ def possible_loss(snapshot: ClusterSnapshot, replica: Member) -> str:
         return "It is in sync by the last record that it knows, and then has every confirmed write."
     else:
         loss = "It may lack confirmed writes, which are then lost for good."
-    best = better_sibling(snapshot, replica)
-    return f"{loss} {best.name} has more data." if best else loss
+    return f"{loss} {newer_elsewhere(snapshot, replica)}".rstrip()
 
 
 def lacks_replicas(failover: Failover, snapshot: ClusterSnapshot) -> bool:

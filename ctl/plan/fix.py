@@ -28,7 +28,7 @@ from dataclasses import dataclass, replace
 
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Leave, Move, Roster, Step
-from ctl.plan.failover import best_replica, find_one
+from ctl.plan.failover import best_replica, failover_name, find_one
 from ctl.plan.findings.finding import NO_SLOTS, count, names
 from ctl.plan.findings.imports import import_mode
 from ctl.plan.findings.nodes import moved, strangers
@@ -189,7 +189,7 @@ def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
         best = best_replica(snapshot, member)
         raise PlanError(
             f"{member.name} has a replica with its data, {best.name}",
-            f"First: ctl cluster failover {best.name} --force",
+            f"First: ctl cluster failover {failover_name(snapshot, member)} --force",
         )
     if not is_gone(snapshot, member):
         raise PlanError(

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from ctl.inspection import Inspection
 from ctl.plan import unsharded
 from ctl.plan.engines import MISREAD, clash
-from ctl.plan.failover import best_replica, override_option, possible_loss
+from ctl.plan.failover import best_replica, failover_name, override_option, possible_loss
 from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
 from ctl.plan.voters import is_gone, lost_majority
@@ -98,7 +98,7 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> 
         return (
             "Its replica should take over by itself. To see why it has not: ctl cluster explain --node "
             f"{member.name}",
-            f"ctl cluster failover {best.name} --force",
+            f"ctl cluster failover {failover_name(snapshot, member)} --force",
         )
     return (
         "No replica can take over, so its slots are unavailable until it is back.",
