@@ -78,7 +78,7 @@ def command(ctx: click.Context, /, args: tuple[str, ...], **options: Any) -> Non
         interpreter = Interpreter(Router(topology, options["timeout"], notify), form)
         async with aclosing(interpreter.session) as session:
             await session.start(node=options["node"], db=db, resp3=options["resp3"])
-            if not (argv or topology.fails_over):
+            if not argv and (topology.refusal or not topology.fails_over):
                 await session.router.pool.keep_to(session.router.node_for(None))
             return await _run(interpreter, argv, yes=options["yes"])
 

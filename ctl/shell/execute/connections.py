@@ -135,7 +135,7 @@ class Connection:
 class Pool:
     """One connection to each node. `settings` holds the commands that each must have run before its use.
 
-    `pin` is set for a session with a single server.
+    `pin` is set for a session with a single server, or with a cluster that hides its members.
     """
 
     def __init__(self, credentials: Credentials, on_silence: SilenceHandler = time_out) -> None:
@@ -181,7 +181,7 @@ class Pool:
         except IdentityError as error:
             if not error.permits(command):
                 raise
-        if self.pin and not connection.is_identified:
+        if self.pin and not (connection.is_identified or node.expected):
             await self._require_pinned(connection, self.pin)
         return connection
 
@@ -197,8 +197,9 @@ class Pool:
             info = parse_info(reply.decode(errors="replace"))
             if not pin.accepts([Answer(server_ids(info))]):
                 raise OtherServerError(not_run(f"{connection.node} has restarted, or is another server").text)
-            if info.get("cluster_enabled") == "1":  # before the login, it looked like a single server
-                self.pin = None
+            if info.get("cluster_enabled") == "1":  # the topology takes over, if the user may read it
+                [lines] = await connection.call(("CLUSTER", "NODES"))
+                self.pin = pin if isinstance(lines, ReplyError) else None
         connection.is_identified = not (isinstance(reply, ReplyError) and reply.code == "NOAUTH")
 
     async def connect(self, node: Address) -> Connection:

@@ -154,7 +154,7 @@ class Router:
             [reply] = await route(1, lambda _: self.node_for(self.slot_of(request)), exchange, policy)
         except OtherServerError:
             self.notify("further commands go to the server that answers now")
-            self.pool.pin = None if self.topology.fails_over else Pin()
+            self.pool.pin = Pin()
             raise
         self.note_write(spec, used[-1])
         return reply, used[-1]

@@ -194,3 +194,14 @@ def test_a_script_that_logs_in_reaches_every_shard(shell):
         for node in cluster.nodes:
             node.call("CONFIG", "SET", "requirepass", "secret")
         assert shell.replies(cluster.nodes[0].address, "AUTH secret; GET a; GET b") == ["OK", None, None]
+
+
+def test_a_user_without_cluster_commands_is_told_of_another_server(piped):
+    with Cluster(shards=2, replicas=0) as cluster:
+        for node in cluster.nodes:
+            node.call("ACL", "SETUSER", "default", "-cluster|nodes")
+        session = piped(cluster.nodes[0].url)
+        assert session("SET a v") + session("SET b v") == ["OK", "OK"]
+        cluster.nodes[0].kill()
+        cluster.nodes[0].restart()
+        assert session("DEL b") == ["-UNREACHABLE"]
