@@ -21,16 +21,21 @@ from ctl.execute.local.cluster import READY_EVERY_S, LocalCluster
 from ctl.execute.local.node_files import FormerFiles, loaded_file
 from ctl.execute.restart import run_id_of
 from ctl.execute.settings import readable_settings
+from ctl.execute.steady_time import steady_ms
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
 from ctl.inspection import PAUSE_USER
 from ctl.plan.capacity import Capacity
+from ctl.plan.clocks import TOLERANCE_MS
 from ctl.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
 from ctl.plan.rolling import FormerSettings, FormerUsers
 from ctl.plan.users import Users, shared
 from ctl.snapshot import Address, Member, NodeView, lasting_keys, server_name
-from ctl.text import quoted
+from ctl.text import quoted, span
 from node.resp.client import LinkError, ReplyError
 
+_CLOCK_LEAD = "ctl_clock_lead_ms"  # added to a recorded INFO
+_SAMPLING_ERROR = 20  # a factor, of avg_ttl
+_SAMPLING_LAG_MS = 60_000
 _LIMITS = ("maxmemory", "maxmemory-policy")
 _NO_SETTINGS = ("requirepass", "cluster-last-backup", "cluster-archived-until")
 """The default user's rules override the first, and ctl keeps times in the others."""
@@ -138,6 +143,11 @@ def require_same_data(
             "--skip-existing` brings the keys back from a kept copy or the snapshot; its own AOF has the "
             f"evictions too. Then make {remedy}",
         )
+    if (jump_ms := _clock_jump_ms(view.info, former.info)) > TOLERANCE_MS and _expired(view.info) > 1:
+        raise MissingDataError(
+            f"{view.address} restarted with its clock {span(jump_ms / 1000)} ahead, and keys expired early",
+            f"Copy its data files now. Set its clock, and start it from that copy. Then {then}.",
+        )
     if shortfall:
         raise MissingDataError(
             f"{view.address} restarted with {shortfall}, and may lack data",
@@ -153,21 +163,54 @@ def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool =
 
     A node that `has_moved` to another directory must have all keys without a TTL.
     """
-    expired = sum(int(view.info.get(name, 0)) for name in ("rdb_last_load_keys_expired", "expired_keys"))
+    elapsed_ms = _time_ms(view.info) - _time_ms(former)
+    expired = _expired(view.info) if _has_long_ttls(view.info, former, elapsed_ms) else 0
     for kept, before, keys, needs_all in (
         (lasting_keys(view.info), lasting_keys(former), "keys without a TTL", has_moved),
-        (view.key_count, _expected_keys(view.info, former) - expired, "keys", False),
+        (view.key_count, _expected_keys(former, elapsed_ms) - expired, "keys", False),
     ):
         if kept < (before if needs_all else before // 2):
             return f"{kept:,} of its {before:,} {keys}"
     return ""
 
 
-def _expected_keys(info: Mapping[str, str], former: Mapping[str, str]) -> int:
-    """The `former` keys, without the databases in which most may have expired. An avg_ttl of 0 is unknown."""
-    elapsed_ms = (int(info.get("server_time_usec", 0)) - int(former.get("server_time_usec", 0))) / 1000
-    databases = (re.match(r"keys=(\d+),.*avg_ttl=(\d+)", text) for text in former.values())
-    return sum(int(each[1]) for each in databases if each and not 0 < int(each[2]) < 2 * elapsed_ms)
+def _expected_keys(former: Mapping[str, str], elapsed_ms: int) -> int:
+    """The `former` keys, without the databases in which most may have expired."""
+    return sum(keys for keys, _, ttl_ms in _databases(former) if not 0 < ttl_ms < 2 * elapsed_ms)
+
+
+def _has_long_ttls(info: Mapping[str, str], former: Mapping[str, str], elapsed_ms: int) -> bool:
+    """Whether the TTLs that have not run out are still there. If not, the expired keys are an old file's."""
+    if any(expires > 1 and not ttl_ms for _, expires, ttl_ms in _databases(info)):
+        return True
+    left_ms = sum(expires * ttl_ms for _, expires, ttl_ms in _databases(info))
+    gone_ms = 2 * elapsed_ms + _SAMPLING_LAG_MS
+    due_ms = sum(expires * max(ttl_ms - gone_ms, 0) for _, expires, ttl_ms in _databases(former))
+    return left_ms * _SAMPLING_ERROR >= due_ms
+
+
+def _databases(info: Mapping[str, str]) -> list[tuple[int, int, int]]:
+    """For each, its keys, those with a TTL, and their average TTL, which is 0 until it has been sampled."""
+    lines = (re.match(r"keys=(\d+),expires=(\d+),avg_ttl=(\d+)", text) for text in info.values())
+    return [(int(each[1]), int(each[2]), int(each[3])) for each in lines if each]
+
+
+def _expired(info: Mapping[str, str]) -> int:
+    return sum(int(info.get(name, 0)) for name in ("rdb_last_load_keys_expired", "expired_keys"))
+
+
+def _time_ms(info: Mapping[str, str]) -> int:
+    return int(info.get("server_time_usec", 0)) // 1000
+
+
+def _clock_jump_ms(info: Mapping[str, str], former: Mapping[str, str]) -> int:
+    """How much the node's clock has at least gained on ctl's."""
+    return _time_ms(info) - steady_ms() - int(former[_CLOCK_LEAD]) if _CLOCK_LEAD in former else 0
+
+
+def before_restart(view: NodeView, settings: Mapping[str, str]) -> FormerSettings:
+    lead = {_CLOCK_LEAD: str(view.clock.most_ms)} if view.clock else {}
+    return FormerSettings(settings, {**view.info, **lead})
 
 
 async def data_settings(fleet: Fleet, node: Address) -> dict[str, str]:
@@ -225,6 +268,12 @@ class StateKeeper:
         if conf := self._confs.get(member.address):
             self._files[member.address] = FormerFiles(conf)
 
+    async def follow_stop(self) -> None:
+        """Call before the recorded nodes start again. An operator's command may have started them already."""
+        for member in self._former:
+            if member.address in self._files and not await run_id_of(self._fleet, member):
+                self._files[member.address].measure()
+
     async def restore(self, timeout_s: float) -> None:
         """Waits for each recorded node, and restores it if it has restarted."""
         while self._former:
@@ -252,7 +301,7 @@ class StateKeeper:
     async def _require_data(
         self, node: Address, before: NodeView, settings: Mapping[str, str], timeout_s: float
     ) -> None:
-        former, now = FormerSettings(settings, before.info), await self._settings(node)
+        former, now = before_restart(before, settings), await self._settings(node)
         if await prevent_evictions(self._fleet, node, former):
             self._on_note(
                 f"{node} restarted with another maxmemory. ctl set it back, but left its files alone."

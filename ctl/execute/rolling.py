@@ -88,6 +88,7 @@ class RollingRestart:
         self._on_step(member.name, f"stop {member.name}")
         self._down = member
         await self._restarter.stop(member)
+        await self._keeper.follow_stop()
         await self._start(member)
         await self._keeper.restore(STEP_TIMEOUT_S)
         self._on_step(member.name, f"{member.name} answers again")

@@ -26,7 +26,7 @@ from ctl.execute.repairs import run_repair
 from ctl.execute.rolling import promote
 from ctl.execute.runner import run
 from ctl.execute.settings import readable_settings
-from ctl.execute.slots.receivers import relies_on_snapshots, save_receiver
+from ctl.execute.slots.receivers import relies_on_snapshots, repeat_failed_saves, save_receiver
 from ctl.execute.upgrade import restart
 from ctl.execute.upgrade_trial import run_trial
 from ctl.execute.users import give_users, rewrite_config, save, shared_users, take_users
@@ -392,6 +392,7 @@ async def _save_successors(context: ChangeContext, snapshot: ClusterSnapshot, le
     seat = context.roster.seat(leaver.node_id)
     if not (seat and not seat.slots and leaver.view and may_have_data_file(leaver.view.info)):
         return
+    await repeat_failed_saves(context, snapshot, ())
     for owner in snapshot.slot_owners:
         is_successor = leaver.is_primary or {*snapshot.replicas_of(owner.node_id)} == {leaver}
         if is_successor and owner.view and await relies_on_snapshots(context, owner.view):

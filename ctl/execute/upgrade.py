@@ -25,6 +25,7 @@ from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.former_state import (
     MissingDataError,
     add_unsaved_users,
+    before_restart,
     data_settings,
     former_values,
     prevent_evictions,
@@ -161,22 +162,23 @@ class _NodeUpgrade:
                 down = [] if node.running else [node]
                 await protect_replicas(cluster, down, self._context.fleet, self._note)
         context, seen = self._context, self._context.interruption
-        only_copy = None
+        former = files = None
         if self._step.server and member.view and without_replica(snapshot, [member]):
             cluster, node = self._local()
-            former = FormerSettings(await self._settings(member), {**member.view.info})
-            only_copy = former, FormerFiles(cluster.conf_path(node))
+            former = before_restart(member.view, await self._settings(member))
+            self._record(former)
+            files = FormerFiles(cluster.conf_path(node))
         async with out_of_service(
             context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
         ):
-            after = await (self._by_ctl() if self._step.server else self._by_command(member))
+            after = await (self._by_ctl(files) if self._step.server else self._by_command(member))
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
             local.update(cluster, lambda now: now.seen(servers_of(after)))
         self._context.former[self._step.node] = member.server or self._step.before
-        if only_copy and (restarted := after.member(member.node_id)) and (view := restarted.view):
-            await self._require_local_data(view, *only_copy)
+        if former and files and (restarted := after.member(member.node_id)) and (view := restarted.view):
+            await self._require_local_data(view, former, files)
 
     async def _require_local_data(self, view: NodeView, former: FormerSettings, files: FormerFiles) -> None:
         """Keeps the files if keys are missing, since `resume` and `rollback` would save over them."""
@@ -187,6 +189,7 @@ class _NodeUpgrade:
             if not (note := await trio.to_thread.run_sync(files.keep, self._name)):
                 self._stop_for(error, view, former)
             self._context.note(note)
+            self._context.record_settings(None)
             raise
 
     def _stop_for(self, error: MissingDataError, view: NodeView, former: FormerSettings) -> NoReturn:
@@ -319,7 +322,7 @@ class _NodeUpgrade:
 
     # Restart by ctl
 
-    async def _by_ctl(self) -> ClusterSnapshot:
+    async def _by_ctl(self, only_copy: FormerFiles | None) -> ClusterSnapshot:
         """Returns the snapshot in which the node works again."""
         step = self._step
         found = await version_of(step.server) if step.after else step.after
@@ -330,6 +333,8 @@ class _NodeUpgrade:
             )
         files = self._files()
         await self._stop()
+        if only_copy:
+            only_copy.measure()
         hearing = BusContact(step.node, await self._others())
         try:
             await self._start(step.server, step.after, files)
@@ -430,7 +435,7 @@ class _NodeUpgrade:
         restarter = RestartCommand(step.command, context.fleet, context.timeout_s)
         former, was_limited = context.recorded_settings, False
         if member.view is not None:
-            former = FormerSettings(await self._settings(member), {**member.view.info})
+            former = before_restart(member.view, await self._settings(member))
             self._record(former)
 
         async def guard(former: FormerSettings) -> None:

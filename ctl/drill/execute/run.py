@@ -345,6 +345,8 @@ class DrillRunner:
             self._records.add(TimelineEvent(_now_ms(), "", "step", "healing starts", "ctl"))
         for group in self._groups:
             group.cut = frozenset()
+        if self._drill.kind == "kill":
+            await self._keeper.follow_stop()
         try:
             await self._stage("heal", self._fault.heal())
         except CtlError as error:

@@ -178,10 +178,14 @@ class FormerFiles:
     """
 
     def __init__(self, conf: Path) -> None:
-        self._snapshot, (kind, self._loaded) = data_paths(conf)[0], loaded_path(conf)
+        self._snapshot, (self._kind, self._loaded) = data_paths(conf)[0], loaded_path(conf)
         self._aof_sizes: dict[Path, int] = {}
+        self.measure()
+
+    def measure(self) -> None:
+        """Call again once the node has exited."""
         with suppress(OSError):
-            if kind == "AOF":
+            if self._kind == "AOF":
                 self._aof_sizes = {file: file.stat().st_size for file in files_in(self._loaded)}
 
     def keep(self, node: str) -> str:

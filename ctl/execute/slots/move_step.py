@@ -27,7 +27,7 @@ from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
 from ctl.execute.slots.eviction_watch import EvictionWatch
 from ctl.execute.slots.methods import MethodLock
-from ctl.execute.slots.receivers import UnsavedMoves, relies_on_snapshots
+from ctl.execute.slots.receivers import UnsavedMoves, relies_on_snapshots, repeat_failed_saves
 from ctl.execute.slots.slot_move import (
     GROUP_SLOTS,
     KeyMover,
@@ -165,6 +165,9 @@ class MoverSelector:
             by_giver.setdefault(giver, []).append(each)
             self._given[giver] |= each.move.slots
 
+        emptied = {*filter(self._is_emptied, by_giver)}
+        if any(map(self._may_have_file, emptied)):
+            await repeat_failed_saves(self._context, self._at_start, emptied)
         unsaved = UnsavedMoves(self._context, on_done)
         running = trio.Semaphore(MOVES_MAX)
         taking: defaultdict[str, trio.Semaphore] = defaultdict(lambda: trio.Semaphore(MOVES_PER_TARGET_MAX))
@@ -177,7 +180,7 @@ class MoverSelector:
         async def in_turn(queue: list[NumberedMove]) -> None:
             for each in queue:
                 giver, taker = self._ends(each.move)
-                if each is queue[-1] and self._is_emptied(giver):  # it then copies only this taker
+                if each is queue[-1] and giver in emptied:  # it then copies only this taker
                     await unsaved.save(is_required=True, but=taker)
                 async with taking[taker], running:
                     owner = await self._one(mover, each.move, partial(on_group, each.number))
@@ -190,7 +193,7 @@ class MoverSelector:
             await concurrently(partial(recover, queue) for queue in by_giver.values())
             await on_recovered()
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
-        await unsaved.save(is_required=any(map(self._is_emptied, by_giver)))
+        await unsaved.save(is_required=bool(emptied))
 
     def _ends(self, move: Move) -> tuple[str, str]:
         """The giver and the taker in the direction of this run."""

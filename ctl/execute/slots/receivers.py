@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 import trio
 
 from ctl.errors import CtlError
 from ctl.execute.context import ChangeContext
+from ctl.execute.journal import AUTOPILOT
 from ctl.execute.local.node_files import save_data
 from ctl.execute.settings import readable_settings
-from ctl.snapshot import NodeView
+from ctl.snapshot import ClusterSnapshot, NodeView
 from node.resp.client import ReplyError
 
 
@@ -29,6 +30,17 @@ async def save_receiver(context: ChangeContext, node: NodeView, *, is_required: 
         if is_required and not isinstance(error.__cause__, ReplyError):
             raise
         context.note_once(f"Moved keys are in no file until the next snapshot: {error.text}.")
+
+
+async def repeat_failed_saves(
+    context: ChangeContext, snapshot: ClusterSnapshot, emptied: Collection[str]
+) -> None:
+    """The autopilot keeps no journal, so it cannot know which receivers are unsaved. Raises CtlError."""
+    for owner in snapshot.slot_owners if context.verb == AUTOPILOT else ():
+        if (view := owner.view) is None or owner.node_id in emptied:
+            continue
+        if view.info.get("rdb_last_bgsave_status") == "err" and await relies_on_snapshots(context, view):
+            await save_receiver(context, view, is_required=True)
 
 
 class UnsavedMoves:

@@ -593,7 +593,7 @@ def test_a_failed_routine_rewrite_blocks_no_setting(ctl: Any, create: Create) ->
     ctl("set-config", "timeout", "77", "--yes")
 
 
-def test_a_takeover_prefers_the_replica_with_the_later_aof(ctl: Any, create: Create) -> None:
+def test_a_takeover_does_not_guess_which_aof_is_newer(ctl: Any, create: Create) -> None:
     port = create(3, 2, "--node-option=appendonly=yes")
     wait_until(lambda: send(port + 1, "DBSIZE"), "the replica has the key")
     ctl("stop", str(port + 1))
@@ -601,8 +601,12 @@ def test_a_takeover_prefers_the_replica_with_the_later_aof(ctl: Any, create: Cre
     ctl("stop")
     ctl("start", str(port + 1), str(port + 2), "--timeout=1", status=None)
     wait_until(lambda: send(port + 1, "DBSIZE") and send(port + 2, "DBSIZE"), not_yet=(RedisError,))
-    assert "has more data" in " ".join(ctl("failover", str(port + 1), "--takeover", status=2).split())
-    ctl("failover", str(port), "--takeover", "--yes")
+    assert "may have newer data" in " ".join(ctl("failover", str(port + 1), "--takeover", status=2).split())
+    assert f"failover 127.0.0.1:{port + 1}" not in ctl("check", status=None)
+    assert f"{port + 2} has 3 keys" in " ".join(
+        ctl("failover", str(port), "--takeover", "--yes", status=1).split()
+    )
+    ctl("failover", str(port + 2), "--takeover", "--yes")
     assert send(port + 2, "INFO")["role"] == "master"
 
 
@@ -679,3 +683,34 @@ def test_a_primary_is_removed_while_it_loads_its_receivers_data(
     monkeypatch.setattr(late, delayed)
     ctl("remove-node", str(port + 1), f"--addr=127.0.0.1:{port}", "--yes")
     assert (send(port + 1, "ROLE")[0], send(port + 1, "DBSIZE")) == ("master", 0)
+
+
+def test_the_autopilot_empties_no_primary_while_a_receiver_cannot_save(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    port = create(3, 0)
+    send(port + 2, "SAVE")
+    send(port, "CONFIG SET stop-writes-on-bgsave-error no")
+    (ctl.directory / str(port) / "dump.rdb").mkdir()
+    assert "in no file" in ctl("reshard", f"--from={port + 2}", f"--to={port}", "--slots=2731", "--yes")
+    (shape := tmp_path / "shape.toml").write_text("shards = 2\nreplicas = 0")
+    assert "cannot save its data" in ctl("autopilot", str(shape), "--once", "--yes", status=1)
+    assert send(port + 2, "ROLE")[0] == "master"
+    (ctl.directory / str(port) / "dump.rdb").rmdir()
+
+
+def test_a_resumed_local_upgrade_makes_the_check_that_it_has_missed(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send(port := create(1, 0), "SET b kept", "SET c kept", "SET d kept")
+
+    def interrupt(*_: object) -> None:
+        send(port, *(f"DEL {key}" for key in "abcd"))
+        raise CtlError("interrupted")
+
+    with monkeypatch.context() as patch:
+        patch.setattr("ctl.execute.upgrade._NodeUpgrade._give_back", interrupt)
+        ctl("upgrade", "--allow-outage", "--yes", status=1)
+    assert "0 of its 4 keys" in ctl("resume", "--yes", status=1)
+    assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
+    ctl("resume", "--accept-data", "--yes")

@@ -126,7 +126,17 @@ def test_lost_keys_with_a_long_ttl_stop_the_upgrade(ctl: Any, upgrade: Upgrade, 
 
 
 def test_keys_that_expire_after_the_restart_are_not_missed(upgrade: Upgrade, port: int) -> None:
-    send(port, *(f"SET {number} x EX 86400" for number in range(10)))
+    send(port, *(f"SET {number} x EX 86400" for number in range(12)))
     cli = f"{program('redis-cli')} -p {port}"
     expire = f"while {cli} GET $key | grep .; do {cli} PEXPIRE $key 20 LT; done"
     upgrade("", f"for key in $(seq 0 9); do {expire}; done", status=0)
+
+
+def test_the_expired_keys_of_an_old_file_excuse_no_loss(ctl: Any, upgrade: Upgrade, port: int) -> None:
+    home = ctl.directory / str(port)
+    send(port, *(f"SET {number} x EX 2" for number in range(10)), "SAVE")
+    (home / "dump.rdb").rename(home / "old.rdb")
+    wait_until(lambda: not send(port, "EXISTS 9"), "they have expired")
+    send(port, *(f"SET {number} x EX 86400" for number in range(10)))
+    wait_until(lambda: send(port, "INFO")["db0"]["avg_ttl"] > 3_600_000, "the TTLs are sampled")
+    assert "may lack data" in upgrade(f"$(mv {home}/old.rdb {home}/dump.rdb)")

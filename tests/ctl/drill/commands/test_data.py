@@ -14,6 +14,7 @@ import trio
 from redis import Redis, RedisError
 
 from ctl.drill.execute.run import DrillRunner
+from ctl.execute.local.node_files import FormerFiles
 from ctl.execute.lock import KEY, Lease, LockKey, LockOwner
 from programs import program
 from small_clusters import Create, send
@@ -49,12 +50,25 @@ def test_a_lost_data_file_fails_the_drill(
     assert "0 of its 3 keys" in " ".join(said.split())
 
 
-@pytest.mark.parametrize(("verb", "appendonly"), [(ROLLING, "no"), (UPGRADE, "no"), (UPGRADE, "yes")])
+@pytest.mark.parametrize(
+    ("verb", "appendonly"), [(ROLLING, "no"), (ROLLING, "yes"), (UPGRADE, "no"), (UPGRADE, "yes")]
+)
 def test_an_edit_that_evicts_keys_stops_the_restarts(
-    verb: tuple[str, ...], appendonly: str, ctl: Any, drill: Any, create: Create, redis_server_path: str
+    verb: tuple[str, ...],
+    appendonly: str,
+    ctl: Any,
+    drill: Any,
+    create: Create,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    port = create(1, 0, "--server", redis_server_path, f"--node-option=appendonly={appendonly}")
-    send(port, "SETRANGE large 10000000 x")
+    port = create(1, 0, "--server", program("redis-server"), f"--node-option=appendonly={appendonly}")
+    original = FormerFiles.__init__
+
+    def write_before_the_stop(*args: Any) -> None:
+        original(*args)
+        send(port, "SETRANGE large 10000000 x")
+
+    monkeypatch.setattr(FormerFiles, "__init__", write_before_the_stop)
     with (ctl.directory / str(port) / "node.conf").open("a") as conf:
         conf.write("maxmemory 8mb\nmaxmemory-policy allkeys-lru\n")
     assert "has evicted keys" in (drill if verb is ROLLING else ctl)(*verb, status=1)
