@@ -42,9 +42,10 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
 
 def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *, as_json: bool) -> None:
     """Stops the named nodes, or all. Raises CtlError if a node does not exit."""
+    run(lambda: _await_aofs(cluster, names, timeout, quiet=as_json))
     cluster = local.mark_stopped(cluster, names)
     running = [node for node in cluster.select(names) if node.running]
-    notes, left = run(lambda: _keep_and_stop(cluster, running, timeout, quiet=as_json))
+    notes, left = run(lambda: _keep_and_stop(cluster, running, timeout))
     for note in notes if not as_json else ():
         say(note, err=True)
     if left:
@@ -60,14 +61,21 @@ def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *,
         say(f"{plural(len(running), 'node')} stopped" if running else "no node was running")
 
 
-async def _keep_and_stop(
-    cluster: LocalCluster, nodes: list[LocalNode], timeout_s: float, *, quiet: bool
-) -> tuple[list[str], list[int]]:
-    """Returns notes on what could not be saved, and the ids of processes that did not exit."""
+async def _await_aofs(
+    cluster: LocalCluster, names: tuple[str, ...], timeout_s: float, *, quiet: bool
+) -> None:
+    nodes = [node for node in cluster.select(names) if node.running]
     async with Fleet(cluster.credentials) as fleet:
         await await_first_rewrites(
             cluster, nodes, fleet, lambda text: None if quiet else say(text, err=True), timeout_s
         )
+
+
+async def _keep_and_stop(
+    cluster: LocalCluster, nodes: list[LocalNode], timeout_s: float
+) -> tuple[list[str], list[int]]:
+    """Returns notes on what could not be saved, and the ids of processes that did not exit."""
+    async with Fleet(cluster.credentials) as fleet:
         notes = await save_state(cluster, nodes, fleet)
         async with recording_stop(cluster, nodes, fleet):
             return notes, await local.stop(nodes, timeout_s=timeout_s)

@@ -288,4 +288,5 @@ def test_only_a_first_aof_delays_a_stop(ctl: Any, create: Create, server: str) -
     assert len(send(port, "KEYS [0-9]*")) == 3000
     send(port, slowly, "CONFIG SET appendonly no", "CONFIG SET appendonly yes")
     assert "is still writing its AOF" in ctl("stop", "--timeout=0.1", status=1)
+    assert not any(node.is_stopped for node in ctl.cluster.nodes)
     send(port, "CONFIG SET appendonly no")
