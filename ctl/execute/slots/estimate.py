@@ -157,17 +157,10 @@ async def mean_key_bytes(fleet: Fleet, address: Address, slots: Sequence[int]) -
         address, [("CLUSTER", "GETKEYSINSLOT", slot, SAMPLE_KEYS) for slot in chosen], db=db
     )
     keys = [key for reply in listed if isinstance(reply, list) for key in reply if isinstance(key, bytes)]
-    for args, size_of in ((("MEMORY", "USAGE"), _number), (("DUMP",), _length)):
-        replies = await fleet.pipeline(address, [(*args, key) for key in keys], db=db)
-        sizes = [size for reply in replies if (size := size_of(reply)) is not None]
-        if sizes:
-            return sum(sizes) / len(sizes)
-    return None
-
-
-def _number(reply: Reply) -> int | None:
-    return reply if isinstance(reply, int) else None
-
-
-def _length(reply: Reply) -> int | None:
-    return len(reply) if isinstance(reply, bytes) else None
+    usages = await fleet.pipeline(address, [("MEMORY", "USAGE", key) for key in keys], db=db)
+    if not (sizes := [each for each in usages if isinstance(each, int)]):
+        for key in keys:  # one at a time, since Redis evicts keys for unread replies
+            [payload] = await fleet.pipeline(address, [("DUMP", key)], db=db)
+            if isinstance(payload, bytes):
+                sizes.append(len(payload))
+    return sum(sizes) / len(sizes) if sizes else None

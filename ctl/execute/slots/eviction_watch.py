@@ -10,8 +10,9 @@ from typing import NamedTuple, TypeAlias
 import trio
 
 from ctl.errors import CtlError
+from ctl.execute.dump_batches import within_room
 from ctl.execute.duplicate_keys import asking
-from ctl.execute.fleet import Fleet
+from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
 from ctl.execute.rdb import kind_in
 from ctl.execute.slots.stored_size import GROWTH_MAX, encoding_limits, is_string, stored_bytes
 from ctl.plan.capacity import (
@@ -146,12 +147,16 @@ class EvictionWatch:
     ) -> dict[bytes, int]:
         """What the source's keys will take on the target. Raises LinkError."""
         sizes = {key: KEY_BYTES + len(key) for key in keys}
+        limits = await self._limits_of(target)
         for start in range(0, len(keys), DUMPED_KEYS):
-            some, limits = keys[start : start + DUMPED_KEYS], await self._limits_of(target)
-            payloads = await asking(self._fleet, source, [("DUMP", key) for key in some], db=db)
-            for key, payload in zip(some, payloads, strict=True):
-                if isinstance(payload, bytes):
-                    sizes[key] += stored_bytes(payload, limits) or GROWTH * len(payload)
+            client = await self._fleet.client(source, db=db)
+            for some in await within_room(
+                source, client, keys[start : start + DUMPED_KEYS], DEFAULT_TIMEOUT_S
+            ):
+                payloads = await asking(self._fleet, source, [("DUMP", key) for key in some], db=db)
+                for key, payload in zip(some, payloads, strict=True):
+                    if isinstance(payload, bytes):
+                        sizes[key] += stored_bytes(payload, limits) or GROWTH * len(payload)
         return sizes
 
     async def _limits_of(self, node: Address) -> Limits:

@@ -27,9 +27,11 @@ async def save_receiver(context: ChangeContext, node: NodeView, *, is_required: 
     try:
         await save_data(context.fleet, node.address)
     except CtlError as error:
-        if is_required and not isinstance(error.__cause__, ReplyError):
+        has_failed = not isinstance(error.__cause__, ReplyError)
+        if is_required and has_failed:
             raise
-        context.note_once(f"Moved keys are in no file until the next snapshot: {error.text}.")
+        effect = " It may refuse writes until then." if has_failed else ""
+        context.note_once(f"Moved keys are in no file until the next snapshot: {error.text}.{effect}")
 
 
 async def repeat_failed_saves(

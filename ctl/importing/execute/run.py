@@ -31,6 +31,7 @@ from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.definitions import means_none
+from ctl.execute.dump_batches import within_room
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.local.cluster import LocalCluster
@@ -395,6 +396,11 @@ async def copy_by_scan(
                 loader.outcome.others[db, "key"] += keys
         if databases.goal(0) == 0:
             await _report_indexes(fleet, node, loader, order)
+        after = parse_info(_bulk(await fleet.call(node, "INFO", "stats")).decode(errors="replace"))
+        if (evicted := int(after.get("evicted_keys", 0)) - int(info.get("evicted_keys", 0))) > 0:
+            loader.outcome.notes.append(
+                f"{node} evicted {count(evicted, 'key')} during the scan, which may not have been copied."
+            )
 
 
 async def _report_indexes(fleet: Fleet, node: Address, loader: KeyLoader, order: ImportOptions) -> None:
@@ -488,13 +494,16 @@ async def dumped(
     """The keys with their values; keys that no longer exist are left out. Raises CtlError, LinkError."""
     if not keys:
         return []
-    replies = await client.pipeline(reads_of(keys, absolute=absolute), timeout_s=order.timeout_s)
+    entries: list[Entry] = []
     try:
-        return entries_of(keys, replies, goal, shift, absolute=absolute)
+        for batch in await within_room(node, client, keys, order.timeout_s):
+            replies = await client.pipeline(reads_of(batch, absolute=absolute), timeout_s=order.timeout_s)
+            entries += entries_of(batch, replies, goal, shift, absolute=absolute)
     except ReplyError as error:
         if error.code in CHANGING:
             raise ResyncError(f"the source is changing: {node} answered {error.text}") from error
         raise refused(node, "to let ctl read a key", error) from error
+    return entries
 
 
 def reads_of(keys: Sequence[bytes], *, absolute: bool) -> list[Command]:

@@ -25,12 +25,12 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError
+from ctl.execute.dump_batches import BATCH_BYTES
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.snapshot import keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import (
-    BATCH_BYTES,
     State,
     ask_keys,
     in_batches,
@@ -235,7 +235,7 @@ class Comparison:
         batches = []
         for db in {db for db, _ in locations}:
             keys = [key for its_db, key in locations if its_db == db]
-            batches += [(db, batch) for batch in await in_batches(self.source, db, keys)]
+            batches += [(db, batch) for batch in await in_batches(self.source, self.copy, db, keys)]
         while True:
             was_idle, writes = self._is_idle, await self._writes()
             first_reads = [None if was_idle else await self._fingerprints(*batch) for batch in batches]

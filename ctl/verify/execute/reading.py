@@ -18,6 +18,8 @@ from ctl.execute.definitions import (
     phonetic_fields,
     synonyms_in,
 )
+from ctl.execute.dump_batches import reply_room, split
+from ctl.plan.capacity import Capacity
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -28,8 +30,6 @@ from node.formats.rdb.primitives import Reader
 from node.resp.client import ReplyError
 
 BATCH_KEYS = 2000
-BATCH_BYTES = 8 << 20
-_UNKNOWN_BYTES = BATCH_BYTES // 64  # assumed of each key if MEMORY USAGE is refused
 _SERIES_PER_BATCH, _SAMPLES_PER_PAGE = 50, 2000
 _INDEXING_POLL_S = 0.1
 _BACKFILL = b"backfill_in_progress"  # only valkey-search has it, and its FT.INFO describes one shard
@@ -53,20 +53,16 @@ async def ask_keys(
     return columns
 
 
-async def in_batches(side: ServerReader, db: int, keys: list[bytes]) -> list[list[bytes]]:
-    """Splits keys so that a batch's values strain neither ctl's memory nor the server's output buffer."""
+async def in_batches(side: ServerReader, copy: ServerReader, db: int, keys: list[bytes]) -> list[list[bytes]]:
+    """Splits keys so that a batch's values strain neither ctl's memory nor that of either side."""
     batches: list[list[bytes]] = []
     has_database = await side.has_database(db)
+    infos = [await each.infos("memory") for each in (side, copy) if not each.is_shoal]
+    room_bytes = reply_room(Capacity.of(*item) for each in infos for item in each.items())
     for at in range(0, len(keys), BATCH_KEYS):
-        some, room = keys[at : at + BATCH_KEYS], -1
+        some = keys[at : at + BATCH_KEYS]
         [sizes] = await side.for_keys(db, ["MEMORY USAGE"], some) if has_database else [[None] * len(some)]
-        for key, reply in zip(some, sizes, strict=True):
-            size = reply if type(reply) is int else _UNKNOWN_BYTES
-            if size > room:
-                batches.append([])
-                room = BATCH_BYTES
-            batches[-1].append(key)
-            room -= size
+        batches += split(some, sizes, room_bytes)
     return batches
 
 
