@@ -29,6 +29,7 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import RestoreResult
 from ctl.backup.plan.stream import Argv
 from ctl.errors import CtlError
+from ctl.execute.dump_batches import within_room
 from ctl.execute.gather import refused
 from ctl.execute.rdb import READ_BYTES, Entry
 from ctl.execute.replication_link import (
@@ -460,6 +461,13 @@ class SourceFollower(Follower):
         raise _ForkedError
 
     async def _fetch_once(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
+        found: Fetched = defaultdict(lambda: ([], []))
+        client = await self._fleet.client(self.node, db=db)
+        for batch in await within_room(self.node, client, keys, self._order.timeout_s):
+            await self._fetch_batch(db, goal, batch, found)
+        return found
+
+    async def _fetch_batch(self, db: int, goal: int, keys: Sequence[bytes], found: Fetched) -> None:
         absolute = await self._has_deadlines()
         groups: dict[int, list[bytes]] = defaultdict(list)
         for key in keys:
@@ -469,7 +477,6 @@ class SourceFollower(Follower):
             commands += [("MULTI",), *reads_of(group, absolute=absolute), ("INFO", "replication"), ("EXEC",)]
         replies = await self._fleet.pipeline(self.node, commands, db=db, timeout_s=self._order.timeout_s)
         results = [self._checked(reply) for reply in self._checked(replies) if isinstance(reply, list)]
-        found: Fetched = defaultdict(lambda: ([], []))
         for group, (*values, text) in zip(groups.values(), results, strict=True):
             assert isinstance(text, bytes), text
             info = parse_info(text.decode())
@@ -478,4 +485,3 @@ class SourceFollower(Follower):
             names, entries = found[int(info["master_repl_offset"])]
             names += group
             entries += entries_of(group, values, goal, self._shift, absolute=absolute)
-        return found
