@@ -143,10 +143,11 @@ def require_same_data(
             "--skip-existing` brings the keys back from a kept copy or the snapshot; its own AOF has the "
             f"evictions too. Then make {remedy}",
         )
-    if (jump_ms := _clock_jump_ms(view.info, former.info)) > TOLERANCE_MS and _expired(view.info) > 1:
+    if (jump_ms := _clock_jump_ms(view.info, former.info)) > TOLERANCE_MS and _has_ttls(former.info):
         raise MissingDataError(
-            f"{view.address} restarted with its clock {span(jump_ms / 1000)} ahead, and keys expired early",
-            f"Copy its data files now. Set its clock, and start it from that copy. Then {then}.",
+            f"{view.address} restarted with its clock {span(jump_ms / 1000)} ahead, so keys expire early",
+            "Copy its data files now, and set its clock. Restore what has expired from a kept copy or the "
+            f"snapshot; its own AOF has the deletions too. Then {then}.",
         )
     if shortfall:
         raise MissingDataError(
@@ -164,7 +165,7 @@ def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool =
     A node that `has_moved` to another directory must have all keys without a TTL.
     """
     elapsed_ms = _time_ms(view.info) - _time_ms(former)
-    expired = _expired(view.info) if _has_long_ttls(view.info, former, elapsed_ms) else 0
+    expired = _expired(view.info) if not has_moved and _has_long_ttls(view.info, former, elapsed_ms) else 0
     for kept, before, keys, needs_all in (
         (lasting_keys(view.info), lasting_keys(former), "keys without a TTL", has_moved),
         (view.key_count, _expected_keys(former, elapsed_ms) - expired, "keys", False),
@@ -193,6 +194,14 @@ def _databases(info: Mapping[str, str]) -> list[tuple[int, int, int]]:
     """For each, its keys, those with a TTL, and their average TTL, which is 0 until it has been sampled."""
     lines = (re.match(r"keys=(\d+),expires=(\d+),avg_ttl=(\d+)", text) for text in info.values())
     return [(int(each[1]), int(each[2]), int(each[3])) for each in lines if each]
+
+
+def _has_ttls(info: Mapping[str, str]) -> bool:
+    """Of hash fields, or of keys other than ctl's lock."""
+    has_fields = any(
+        re.search(r",(subexpiry|keys_with_volatile_items)=[1-9]", text) for text in info.values()
+    )
+    return has_fields or sum(expires for _, expires, _ in _databases(info)) > 1
 
 
 def _expired(info: Mapping[str, str]) -> int:
