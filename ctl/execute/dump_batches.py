@@ -2,36 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from ctl.plan.capacity import Capacity
-from ctl.snapshot import Address, parse_info
+from ctl.snapshot import Address, keys_by_database, parse_info
 from node.resp.client import Client, Reply
 
 BATCH_BYTES = 8 << 20
 _BATCH_BYTES_MIN = 128 << 10  # for a full cache, which evicts anyway
-_UNKNOWN_BYTES = 128 << 10  # assumed of each key if MEMORY USAGE is refused
 _ROOM_SHARE = 4  # a reply is built in one buffer, and copied to another
 
 
-def reply_room(capacities: Iterable[Capacity]) -> int | None:
-    """The bytes that a batch may have on all these nodes; None if none evicts for replies."""
-    rooms = [each.limit_bytes - each.used_bytes for each in capacities if each.evicts and not each.is_shoal]
-    return min(max(min(rooms) // _ROOM_SHARE, _BATCH_BYTES_MIN), BATCH_BYTES) if rooms else None
+class ReplyRoom(NamedTuple):
+    batch_bytes: int = BATCH_BYTES
+    unknown_bytes: int = BATCH_BYTES // 64  # assumed of each key if MEMORY USAGE is refused
+
+    def split(self, keys: Sequence[bytes], *usages: Sequence[Reply]) -> list[list[bytes]]:
+        """`usages` are the replies to MEMORY USAGE, from each server that will be read."""
+        batches: list[list[bytes]] = []
+        sizes = [[each if type(each) is int else self.unknown_bytes for each in some] for some in usages]
+        left = -1
+        for key, size in zip(keys, map(max, zip(*sizes, strict=True)), strict=True):
+            if size > left:
+                batches.append([])
+                left = self.batch_bytes
+            batches[-1].append(key)
+            left -= size
+        return batches
 
 
-def split(keys: Sequence[bytes], usages: Sequence[Reply], room_bytes: int | None) -> list[list[bytes]]:
-    """`usages` are the replies to MEMORY USAGE. Where room is limited, an unknown size counts eight times."""
-    batches: list[list[bytes]] = []
-    unknown_bytes, left = _UNKNOWN_BYTES * (8 if room_bytes else 1), -1
-    for key, usage in zip(keys, usages, strict=True):
-        size = usage if type(usage) is int else _UNKNOWN_BYTES if usage is None else unknown_bytes
-        if size > left:
-            batches.append([])
-            left = room_bytes or BATCH_BYTES
-        batches[-1].append(key)
-        left -= size
-    return batches
+def reply_room(infos: Iterable[tuple[Address, Mapping[str, str]]]) -> ReplyRoom | None:
+    """What suits all these nodes; None if none would evict even for a copy of all its data."""
+    rooms, means = [], []
+    for node, info in infos:
+        capacity, key_count = Capacity.of(node, info), sum(keys_by_database(info).values())
+        room_bytes = (capacity.limit_bytes - capacity.used_bytes) // _ROOM_SHARE
+        if capacity.evicts and not capacity.is_shoal and key_count and room_bytes < capacity.used_bytes:
+            rooms.append(min(max(room_bytes, _BATCH_BYTES_MIN), BATCH_BYTES))
+            means.append(capacity.used_bytes // key_count)
+    return ReplyRoom(min(rooms), 2 * max(means)) if rooms else None
+
+
+def exact_usages(keys: Iterable[bytes]) -> list[tuple[str | bytes | int, ...]]:
+    """A sample would miss the one long field of a hash."""
+    return [("MEMORY", "USAGE", key, "SAMPLES", 0) for key in keys]
 
 
 async def within_room(
@@ -39,11 +54,8 @@ async def within_room(
 ) -> list[list[bytes]]:
     """One batch, unless the node may evict for it. Raises LinkError."""
     if len(keys) > 1:
-        texts = await client.pipeline([("INFO", "server"), ("INFO", "memory")], timeout_s=timeout_s)
-        info = parse_info(
-            b"".join(each for each in texts if isinstance(each, bytes)).decode(errors="replace")
-        )
-        if room_bytes := reply_room([Capacity.of(node, info)]):
-            usages = await client.pipeline([("MEMORY", "USAGE", key) for key in keys], timeout_s=timeout_s)
-            return split(keys, [each or 0 for each in usages], room_bytes)
+        [text] = await client.pipeline([("INFO",)], timeout_s=timeout_s)
+        info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
+        if room := reply_room([(node, info)]):
+            return room.split(keys, await client.pipeline(exact_usages(keys), timeout_s=timeout_s))
     return [[*keys]]

@@ -17,6 +17,8 @@ import trio
 
 from ctl.backup.execute.files import write_error
 from ctl.backup.execute.restore.load import BATCH_KEYS, restore_command
+from ctl.execute.dump_batches import exact_usages, reply_room
+from ctl.execute.flushes import read_info
 from ctl.execute.gather import refused
 from ctl.importing.execute.run import entries_of, knows_deadlines, reads_of
 from ctl.importing.execute.target import LiveTarget
@@ -69,12 +71,21 @@ async def save_keys(target: LiveTarget, keys: Mapping[int, set[bytes]], folder: 
                 await file.write(encode_command(("SELECT", db)))
                 names = sorted(keys[db])
                 for at in range(0, len(names), BATCH_KEYS):
-                    await file.write(await _restore_commands(target, db, names[at : at + BATCH_KEYS]))
+                    for batch in await _batches(target, db, names[at : at + BATCH_KEYS]):
+                        await file.write(await _restore_commands(target, db, batch))
             await file.flush()
             await trio.to_thread.run_sync(os.fsync, descriptor)
     except OSError as error:
         raise write_error(f"cannot save old values in {folder}", error, "The cluster has them.") from error
     return path
+
+
+async def _batches(target: LiveTarget, db: int, keys: list[bytes]) -> list[list[bytes]]:
+    if room := reply_room([(node, await read_info(target.fleet, node)) for node in target.primaries]):
+        return room.split(
+            keys, await target.run(db, [target.slot_of(db, key) for key in keys], exact_usages(keys))
+        )
+    return [keys]
 
 
 async def _restore_commands(target: LiveTarget, db: int, keys: list[bytes]) -> bytes:

@@ -96,6 +96,7 @@ class LiveImport:
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
     first_histories: list[History] = field(default_factory=list)
+    evictions: dict[str, tuple[int, int]] = field(default_factory=dict)  # see `LiveSource`
     journal: ImportJournal | None = None
     created_users: dict[str, list[str]] = field(default_factory=dict)  # as in the journal
     has_copied: bool = False
@@ -117,6 +118,8 @@ class LiveImport:
                 await self._update_users()
         outcome.took_ms = round((trio.current_time() - started) * 1000)
         outcome.notes[:0] = [*self._last_notes(), *outcome.lasting_notes]
+        if evicted := sum(last - first for first, last in self.evictions.values()):
+            outcome.notes.append(f"The source evicted {count(evicted, 'key')} during the import.")
         return outcome
 
     async def copy_users(self, source: LiveSource, routes: SlotRouter) -> None:
@@ -241,6 +244,7 @@ class SyncSession:
         self._job = job
         self._order, self._outcome = job.order, job.outcome
         self._source = LiveSource(Fleet(job.order.credentials), job.order, job.origin, job.on_notice)
+        self._source.evictions = job.evictions
         self._meter = TransferMeter(job.on_progress, job.origin.title)
         self._followers: list[Follower] = []
         self._loaded_at: float | None = None

@@ -43,6 +43,7 @@ class LiveSource:
         self.is_patient = True
         self._order = order
         self.on_notice = on_notice
+        self.evictions: dict[str, tuple[int, int]] = {}  # the first and the last count, by run ID
         self._running: set[str] = set()
         self._streams: set[str] = set()  # the replication IDs that the primaries have had
         self._migrates: dict[Address, int] = {}
@@ -162,10 +163,12 @@ class LiveSource:
         else:
             self._require_no_migrate(node, info)
             self._streams.add(info.get("master_replid", ""))
+        run_id, evicted = info.get("run_id", ""), int(info.get("evicted_keys", 0))
+        self.evictions[run_id] = min((evicted, *self.evictions.get(run_id, ()))), evicted
         counts, line = keys_by_database(info).items(), self.origin.line_of(node)
         return History(
             str(node),
-            info.get("run_id", ""),
+            run_id,
             info.get("master_replid", ""),
             int(info.get("master_repl_offset", 0)),
             former_id=info.get("master_replid2", ""),

@@ -235,7 +235,8 @@ class Comparison:
         batches = []
         for db in {db for db, _ in locations}:
             keys = [key for its_db, key in locations if its_db == db]
-            batches += [(db, batch) for batch in await in_batches(self.source, self.copy, db, keys)]
+            sides = (self.source, db), (self.copy, self.selection.target_db(db) or 0)
+            batches += [(db, batch) for batch in await in_batches(sides, keys)]
         while True:
             was_idle, writes = self._is_idle, await self._writes()
             first_reads = [None if was_idle else await self._fingerprints(*batch) for batch in batches]

@@ -18,8 +18,7 @@ from ctl.execute.definitions import (
     phonetic_fields,
     synonyms_in,
 )
-from ctl.execute.dump_batches import reply_room, split
-from ctl.plan.capacity import Capacity
+from ctl.execute.dump_batches import ReplyRoom, exact_usages, reply_room
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -53,16 +52,26 @@ async def ask_keys(
     return columns
 
 
-async def in_batches(side: ServerReader, copy: ServerReader, db: int, keys: list[bytes]) -> list[list[bytes]]:
-    """Splits keys so that a batch's values strain neither ctl's memory nor that of either side."""
+async def in_batches(sides: Sequence[tuple[ServerReader, int]], keys: list[bytes]) -> list[list[bytes]]:
+    """Splits keys so that their values strain neither ctl's memory nor a side's. Each side has its database.
+
+    Unless a side may evict, the first one's sampled sizes suffice.
+    """
+    infos = [await side.infos() for side, _ in sides if not side.is_shoal]
+    room = reply_room(item for each in infos for item in each.items())
+
+    async def usages(side: ServerReader, db: int, some: list[bytes]) -> list[Any]:
+        if not await side.has_database(db):
+            return [None] * len(some)
+        if room:
+            return await side.send(db, some, exact_usages(some))
+        return (await side.for_keys(db, ["MEMORY USAGE"], some))[0]
+
     batches: list[list[bytes]] = []
-    has_database = await side.has_database(db)
-    infos = [await each.infos("memory") for each in (side, copy) if not each.is_shoal]
-    room_bytes = reply_room(Capacity.of(*item) for each in infos for item in each.items())
+    asked = [sides[0], *(each for each in sides[1:] if room and not each[0].is_shoal)]
     for at in range(0, len(keys), BATCH_KEYS):
         some = keys[at : at + BATCH_KEYS]
-        [sizes] = await side.for_keys(db, ["MEMORY USAGE"], some) if has_database else [[None] * len(some)]
-        batches += split(some, sizes, room_bytes)
+        batches += (room or ReplyRoom()).split(some, *[await usages(side, db, some) for side, db in asked])
     return batches
 
 

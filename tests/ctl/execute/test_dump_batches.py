@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from programs import program
-from shoal.testing import Cluster, Server
+from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
 
 pytestmark = pytest.mark.extended
@@ -20,7 +20,7 @@ def full() -> Iterator[Server]:
     with Cluster(shards=1, replicas=0, server=program("redis-server")) as cluster:
         node = cluster.nodes[0]
         for number in range(100):
-            node.call("SET", number, os.urandom(100_000))
+            node.call("HSET", number, *range(200), "body", os.urandom(100_000))
         limit_bytes = send(node.port, "INFO")["used_memory"] + (3 << 20)
         node.call("CONFIG", "SET", "maxmemory", limit_bytes, "maxmemory-policy", "allkeys-lru")
         yield node
@@ -40,3 +40,9 @@ def test_a_scan_reports_evictions_for_a_value_above_the_room(ctl: Any, create: C
     full.call("CONFIG", "SET", "rdbcompression", "no")
     full.call("SETRANGE", "large", 2_000_000, "x")
     assert "during the scan" in " ".join(ctl("import", full.address, "--scan", "--yes").split())
+
+
+def test_a_comparison_evicts_no_extra_key_of_the_copy(ctl: Any, full: Server) -> None:
+    with Node() as source:
+        assert "100 extra" in ctl("verify", source.address, "--addr", full.address, status=1)
+    assert full.call("DBSIZE") == 100

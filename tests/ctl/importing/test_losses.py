@@ -421,3 +421,21 @@ def test_a_cutover_beside_own_keys_looks_for_extra_imported_ones(
     after_the_copy(monkeypatch, event)
     said = ctl("import", source.address, "--addr", target.address, "--cutover", "--yes", status=status)
     assert ("'imported': not in the source" if status else "verified") in " ".join(said.split())
+
+
+def test_a_nearly_full_source_evicts_nothing_for_stale_keys_and_its_evictions_are_reported(
+    target: Side,
+) -> None:
+    with started(testing.Node(config=SYNC_AT_ONCE, server=program("redis-server"))) as source:
+        for number in range(200):
+            source.call("SET", f"old{number}", os.urandom(100_000))
+        run(source, "CONFIG SET maxmemory 28mb maxmemory-policy volatile-lru")
+        run(source, *(f"EXPIRE old{number} 86400" for number in range(200)))
+        with Import(source.address, target, "--live") as job:
+            job.catch_up(source)
+            run(source, *(f"RENAME old{number} new{number}" for number in range(200)))
+            wait_until(lambda: {*source.call("KEYS", "new*")} == {*target.call("KEYS", "new*")})
+            assert len(source.call("KEYS", "new*")) == 200
+            run(source, "CONFIG SET maxmemory 16mb")
+            job.catch_up(source)
+            assert "The source evicted" in str(job.stop())
