@@ -43,6 +43,9 @@ def test_a_scan_reports_evictions_for_a_value_above_the_room(ctl: Any, create: C
 
 
 def test_a_comparison_evicts_no_extra_key_of_the_copy(ctl: Any, full: Server) -> None:
+    full.call("FLUSHALL")
+    for number in range(10):
+        full.call("SET", number, os.urandom(1_000_000))
     with Node() as source:
-        assert "100 extra" in ctl("verify", source.address, "--addr", full.address, status=1)
-    assert full.call("DBSIZE") == 100
+        assert "10 extra" in ctl("verify", source.address, "--addr", full.address, status=1)
+    assert full.call("DBSIZE") == 10
