@@ -7,12 +7,16 @@ behind it. What a transaction pushes to its own client comes behind the transact
 
 from __future__ import annotations
 
+import re
 import shlex
 import time
+from contextlib import closing
 
 import pytest
 
+from shoal.testing import Node
 from waiting import wait_until
+from wire import Wire
 
 DEADLINE_S = 20.0
 KEYS = (
@@ -132,7 +136,6 @@ SCRIPT = """
 0 CLIENT TRACKING ON BCAST NOLOOP
 0 MSET a 1 b 1
 1 MSET a 1 b 1
-1 SET c 1 ; SET d 1 ; SET c 2
 0 RESET
 0 CLIENT TRACKINGINFO
 1 SET a 1
@@ -189,6 +192,22 @@ def test_script(sides, protocols):
 @pytest.mark.parametrize("protocols", [[2, 2, 2], [3, 3, 2]])
 def test_invalidations_are_redirected_to_another_connection(sides, protocols):
     run(*sides(protocols), REDIRECTED.strip().splitlines())
+
+
+def test_a_pipeline_is_broadcast_in_one_message_unless_another_thread_ends_its_turn(sides, tmp_path):
+    writes = [line.split() for line in (b"SET c 1", b"SET d 1", b"SET c 2")]
+
+    def heard(side) -> list[bytes]:
+        side.step(0, b"CLIENT TRACKING ON BCAST NOLOOP".split())
+        return side.step(1, *writes)[1]
+
+    ours, theirs = sides([3, 3])
+    assert {*re.findall(rb"\$1\r\n(.)", b"".join(heard(ours)))} == {b"c", b"d"}
+    (log := tmp_path / "log").touch()
+    with Node(config={"worker-threads": 1}) as node:
+        wire = Wire(node.port, log)
+        with wire.socket, closing(type(ours)(wire, [3, 3])) as without_workers:
+            assert heard(without_workers) == heard(theirs)
 
 
 def test_the_redirection_target_is_gone(sides):
