@@ -18,7 +18,10 @@ from node.resp.client import ReplyError
 async def relies_on_snapshots(context: ChangeContext, node: NodeView) -> bool:
     if node.info.get("aof_enabled") == "1":
         return False
-    return bool((await readable_settings(context.fleet, node.address, "save")).get("save"))
+    settings = await readable_settings(context.fleet, node.address, "save")
+    if "save" not in settings:
+        context.note_once(f"{node.address} was not saved, since ctl cannot read its save points. Run BGSAVE.")
+    return bool(settings.get("save"))
 
 
 async def save_receiver(context: ChangeContext, node: NodeView, *, is_required: bool) -> None:
@@ -65,10 +68,8 @@ class UnsavedMoves:
                 return
             snapshot = await self._context.look()
             for receiver in receivers:
-                numbers, view = (
-                    self._by_receiver.pop(receiver),
-                    self._context.primary(snapshot, receiver).view,
-                )
+                numbers = self._by_receiver.pop(receiver)
+                view = self._context.primary(snapshot, receiver).view
                 assert view is not None, "it is healthy"
                 await save_receiver(self._context, view, is_required=is_required)
                 for number in numbers:

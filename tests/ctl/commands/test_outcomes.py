@@ -636,6 +636,13 @@ def test_a_reshard_keeps_saved_keys_on_disk(ctl: Any, create: Create) -> None:
     assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
 
 
+def test_a_reshard_names_a_receiver_whose_save_points_are_hidden(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    send(port + 1, "SAVE")
+    send(port, "ACL SETUSER default -config|get")
+    assert "was not saved" in ctl("reshard", f"--from={port + 1}", f"--to={port}", "--slots=1", "--yes")
+
+
 def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any, create: Create) -> None:
     port = create(3, 0)
     send(port + 2, "SAVE")
