@@ -20,6 +20,7 @@ from ctl.execute.flushes import read_info
 from ctl.execute.local.cluster import READY_EVERY_S, LocalCluster
 from ctl.execute.local.node_files import FormerFiles, loaded_file
 from ctl.execute.restart import run_id_of
+from ctl.execute.restart_marker import VALID_MS, delete_marker, has_marker, write_marker
 from ctl.execute.settings import readable_settings
 from ctl.execute.steady_time import steady_ms
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
@@ -34,8 +35,6 @@ from ctl.text import quoted, span
 from node.resp.client import LinkError, ReplyError
 
 _CLOCK_LEAD = "ctl_clock_lead_ms"  # added to a recorded INFO
-_SAMPLING_ERROR = 20  # a factor, of avg_ttl
-_SAMPLING_LAG_MS = 60_000
 _LIMITS = ("maxmemory", "maxmemory-policy")
 _NO_SETTINGS = ("requirepass", "cluster-last-backup", "cluster-archived-until")
 """The default user's rules override the first, and ctl keeps times in the others."""
@@ -159,13 +158,33 @@ def require_same_data(
         raise CtlError(f"{text}; ctl set that back, and it has evicted nothing", f"Make {remedy}")
 
 
+async def require_latest_file(
+    fleet: Fleet, view: NodeView, former: FormerSettings, then: str, timeout_s: float
+) -> list[str]:
+    """Raises MissingDataError if the node has lost the marker that it got before its restart."""
+    is_valid = former.marker and _time_ms(view.info) - _time_ms(former.info) < VALID_MS
+    found = await has_marker(fleet, view.address, former.marker, timeout_s) if is_valid else None
+    if found is None:
+        return [
+            f"{view.address} may have loaded an older data file: ctl could compare only its key counts. "
+            "The exact check needs room and permission for a key shoal-ctl:restart:*, which lasts a day."
+        ]
+    if not found:
+        raise MissingDataError(
+            f"{view.address} restarted without a key that ctl had just written, and may lack data",
+            "Unless a client has deleted that key, the node has not loaded its latest data file. "
+            f"Stop its clients, find that file, and start the node from it. Then {then}.",
+        )
+    return []
+
+
 def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool = False) -> str:
     """How many keys are left, if too few. Clients hardly delete most of them, and one may be ctl's lock.
 
     A node that `has_moved` to another directory must have all keys without a TTL.
     """
     elapsed_ms = _time_ms(view.info) - _time_ms(former)
-    expired = _expired(view.info) if not has_moved and _has_long_ttls(view.info, former, elapsed_ms) else 0
+    expired = 0 if has_moved else _expired(view.info)
     for kept, before, keys, needs_all in (
         (lasting_keys(view.info), lasting_keys(former), "keys without a TTL", has_moved),
         (view.key_count, _expected_keys(former, elapsed_ms) - expired, "keys", False),
@@ -178,16 +197,6 @@ def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool =
 def _expected_keys(former: Mapping[str, str], elapsed_ms: int) -> int:
     """The `former` keys, without the databases in which most may have expired."""
     return sum(keys for keys, _, ttl_ms in _databases(former) if not 0 < ttl_ms < 2 * elapsed_ms)
-
-
-def _has_long_ttls(info: Mapping[str, str], former: Mapping[str, str], elapsed_ms: int) -> bool:
-    """Whether the TTLs that have not run out are still there. If not, the expired keys are an old file's."""
-    if any(expires > 1 and not ttl_ms for _, expires, ttl_ms in _databases(info)):
-        return True
-    left_ms = sum(expires * ttl_ms for _, expires, ttl_ms in _databases(info))
-    gone_ms = 2 * elapsed_ms + _SAMPLING_LAG_MS
-    due_ms = sum(expires * max(ttl_ms - gone_ms, 0) for _, expires, ttl_ms in _databases(former))
-    return left_ms * _SAMPLING_ERROR >= due_ms
 
 
 def _databases(info: Mapping[str, str]) -> list[tuple[int, int, int]]:
@@ -217,9 +226,9 @@ def _clock_jump_ms(info: Mapping[str, str], former: Mapping[str, str]) -> int:
     return _time_ms(info) - steady_ms() - int(former[_CLOCK_LEAD]) if _CLOCK_LEAD in former else 0
 
 
-def before_restart(view: NodeView, settings: Mapping[str, str]) -> FormerSettings:
+def before_restart(view: NodeView, settings: Mapping[str, str], marker: str = "") -> FormerSettings:
     lead = {_CLOCK_LEAD: str(view.clock.most_ms)} if view.clock else {}
-    return FormerSettings(settings, {**view.info, **lead})
+    return FormerSettings(settings, {**view.info, **lead}, marker=marker)
 
 
 async def data_settings(fleet: Fleet, node: Address) -> dict[str, str]:
@@ -264,8 +273,23 @@ class StateKeeper:
         self._fleet, self._everybody, self._on_note, self._restores = fleet, everybody, on_note, restores
         self._confs = {local.address(node): local.conf_path(node) for node in local.servers} if local else {}
         self._files: dict[Address, FormerFiles] = {}
+        self._markers: dict[str, str] = {}  # by node ID
         self.only_copies: dict[str, NodeView] = {}
         self._former: dict[Member, tuple[FormerUsers, dict[str, str]]] = {}
+
+    async def mark(self, primary: Member) -> None:
+        """Call before its last save."""
+        self._markers[primary.node_id] = await write_marker(self._fleet, primary)
+
+    async def require_marker(self, node_id: str, before: NodeView, now: NodeView, timeout_s: float) -> None:
+        if node_id in self._markers:
+            former = before_restart(before, {}, self._markers[node_id])
+            for note in await require_latest_file(self._fleet, now, former, "try again", timeout_s):
+                self._on_note(note)
+
+    async def delete_markers(self) -> None:
+        for marker in self._markers.values():
+            await delete_marker(self._fleet, self._everybody, marker)
 
     async def record(self, member: Member) -> None:
         assert member.address is not None, "it answered"
@@ -297,7 +321,7 @@ class StateKeeper:
                 for note in await restore_users(self._fleet, member.address, member.server, wanted):
                     self._on_note(note)
             if before := self.only_copies.get(member.node_id):  # first: its former dir may have the only copy
-                await self._require_data(member.address, before, settings, timeout_s)
+                await self._require_data(member.address, member.node_id, before, settings, timeout_s)
             if self._restores:
                 for note in await _restore_settings(self._fleet, member.address, settings):
                     self._on_note(note)
@@ -308,23 +332,27 @@ class StateKeeper:
         )
 
     async def _require_data(
-        self, node: Address, before: NodeView, settings: Mapping[str, str], timeout_s: float
+        self, node: Address, node_id: str, before: NodeView, settings: Mapping[str, str], timeout_s: float
     ) -> None:
         former, now = before_restart(before, settings), await self._settings(node)
         if await prevent_evictions(self._fleet, node, former):
             self._on_note(
                 f"{node} restarted with another maxmemory. ctl set it back, but left its files alone."
             )
+        view = replace(before, info=await self._loaded_info(node, timeout_s))
+        try:
+            require_same_data(view, former, now, "try again")
+            await self.require_marker(node_id, before, view, timeout_s)
+        except MissingDataError:
+            if node in self._files and (note := self._files[node].keep(str(node))):
+                self._on_note(note)
+            raise
+
+    async def _loaded_info(self, node: Address, timeout_s: float) -> Mapping[str, str]:
         with trio.move_on_after(timeout_s):
             while (info := await read_info(self._fleet, node)).get("loading") != "0":
                 await trio.sleep(READY_EVERY_S)
-            try:
-                require_same_data(replace(before, info=info), former, now, "try again")
-            except MissingDataError:
-                if node in self._files and (note := self._files[node].keep(str(node))):
-                    self._on_note(note)
-                raise
-            return
+            return info
         raise CtlError(f"after {timeout_s:g} s {node} has not loaded its data; check its keys and settings")
 
     async def _run_id(self, member: Member, timeout_s: float) -> str:

@@ -29,6 +29,7 @@ from ctl.execute.former_state import (
     data_settings,
     former_values,
     prevent_evictions,
+    require_latest_file,
     require_same_data,
     restore_users,
 )
@@ -51,6 +52,7 @@ from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.versions import servers_of, version_of
 from ctl.execute.restart import RestartCommand, run_id_of
+from ctl.execute.restart_marker import delete_marker, write_marker
 from ctl.execute.rolling import out_of_service, unwell
 from ctl.execute.settings import current_settings, readable_settings
 from ctl.execute.users import reported_users, users_of
@@ -130,6 +132,7 @@ class _NodeUpgrade:
         self._context, self._step = context, step
         self._name = context.roster.name(step.node)
         self._count = len(context.roster.seats)
+        self._marker = ""
 
     async def take(self) -> None:
         snapshot = await self._until_answering_or_stopped()
@@ -163,34 +166,62 @@ class _NodeUpgrade:
                 await protect_replicas(cluster, down, self._context.fleet, self._note)
         context, seen = self._context, self._context.interruption
         former = files = None
-        if self._step.server and member.view and without_replica(snapshot, [member]):
+        if self._step.server and without_replica(snapshot, [member]):
             cluster, node = self._local()
-            former = before_restart(member.view, await self._settings(member))
-            self._record(former)
-            files = FormerFiles(cluster.conf_path(node))
-        async with out_of_service(
-            context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
-        ):
-            after = await (self._by_ctl(files) if self._step.server else self._by_command(member))
+            former, files = await self._former_settings(member), FormerFiles(cluster.conf_path(node))
+        try:
+            async with out_of_service(
+                context.fleet, snapshot, member.node_id, context.say, seen, context.timeout_s
+            ):
+                after = await (self._by_ctl(files) if self._step.server else self._by_command(member))
+        except RevertedError:
+            if former and files:
+                await self._require_local_data(await context.look(), former, files)
+            raise
         await self._give_back(users, after)
         if self._step.server:
             cluster, _ = self._local()
             local.update(cluster, lambda now: now.seen(servers_of(after)))
         self._context.former[self._step.node] = member.server or self._step.before
-        if former and files and (restarted := after.member(member.node_id)) and (view := restarted.view):
-            await self._require_local_data(view, former, files)
+        if former and files:
+            await self._require_local_data(after, former, files)
 
-    async def _require_local_data(self, view: NodeView, former: FormerSettings, files: FormerFiles) -> None:
+    async def _former_settings(self, member: Member) -> FormerSettings | None:
+        """Records them. For a node that is down, they are what an interrupted run has recorded."""
+        if member.view is None:
+            return self._context.recorded_settings
+        self._record(former := before_restart(member.view, await self._settings(member), self._marker))
+        return former
+
+    async def _require_local_data(
+        self, snapshot: ClusterSnapshot, former: FormerSettings, files: FormerFiles
+    ) -> None:
         """Keeps the files if keys are missing, since `resume` and `rollback` would save over them."""
-        settings = await data_settings(self._context.fleet, view.address)
+        member = snapshot.member(self._step.node)
+        if member is None or (view := member.view) is None:
+            raise CtlError(f"{self._name} has stopped answering, so ctl cannot check its data")
         try:
-            require_same_data(view, former, settings, "resume")
+            await self._require_data(view, former, await self._settings(member))
         except MissingDataError as error:
             if not (note := await trio.to_thread.run_sync(files.keep, self._name)):
                 self._stop_for(error, view, former)
             self._context.note(note)
-            self._context.record_settings(None)
+            await self._forget(view, former)
             raise
+        await self._forget(view, former)
+
+    async def _require_data(
+        self, view: NodeView, former: FormerSettings, now: dict[str, str], *, was_limited: bool = False
+    ) -> None:
+        context = self._context
+        require_same_data(view, former, now, "resume", was_limited=was_limited)
+        for note in await require_latest_file(context.fleet, view, former, "resume", context.timeout_s):
+            context.note(note)
+
+    async def _forget(self, view: NodeView, former: FormerSettings) -> None:
+        """The journal comes first, so that no later run looks for the marker."""
+        self._context.record_settings(None)
+        await delete_marker(self._context.fleet, [view.address], former.marker)
 
     def _stop_for(self, error: MissingDataError, view: NodeView, former: FormerSettings) -> NoReturn:
         """Also keeps later runs from restarting this process."""
@@ -204,12 +235,14 @@ class _NodeUpgrade:
     async def _check_earlier_restart(self, view: NodeView, snapshot: ClusterSnapshot) -> None:
         """Makes the checks that an earlier run has missed or failed."""
         former, run_id = self._context.recorded_settings, view.info.get("run_id")
-        if former is None or run_id == former.info.get("run_id"):
+        if former is None:
             return
-        if run_id != former.failed_run_id:
+        if run_id == former.info.get("run_id"):
+            await self._forget(view, former)
+        elif run_id != former.failed_run_id:
             await self._check_settings(former, snapshot)
         elif self._context.accept_data:
-            self._context.record_settings(None)
+            await self._forget(view, former)
         else:
             raise CtlError(
                 f"{self._name} may lack data since its restart, and another one may overwrite its files",
@@ -279,7 +312,8 @@ class _NodeUpgrade:
         if self._step.server:
             cluster, node = self._local()
             require_loaded(cluster.conf_path(node), written, f"{self._name} has no replica, and")
-        elif settings.get("appendonly") == "no":
+        self._marker = await write_marker(self._context.fleet, member)
+        if not self._step.server and settings.get("appendonly") == "no":
             self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
             await save_data(self._context.fleet, member.view.address)
 
@@ -433,10 +467,7 @@ class _NodeUpgrade:
     async def _by_command(self, member: Member) -> ClusterSnapshot:
         step, context = self._step, self._context
         restarter = RestartCommand(step.command, context.fleet, context.timeout_s)
-        former, was_limited = context.recorded_settings, False
-        if member.view is not None:
-            former = before_restart(member.view, await self._settings(member))
-            self._record(former)
+        former, was_limited = await self._former_settings(member), False
 
         async def guard(former: FormerSettings) -> None:
             """Runs beside the command, which may return only after the node has loaded and evicted."""
@@ -478,10 +509,10 @@ class _NodeUpgrade:
             )
         try:
             if is_alone:
-                require_same_data(member.view, former, now, "resume", was_limited=was_limited)
+                await self._require_data(member.view, former, now, was_limited=was_limited)
         except MissingDataError as error:
             self._stop_for(error, member.view, former)
-        self._context.record_settings(None)
+        await self._forget(member.view, former)
 
     async def _settings(self, member: Member) -> dict[str, str]:
         assert member.view is not None, "it has answered"

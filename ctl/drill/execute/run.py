@@ -185,6 +185,7 @@ class DrillRunner:
         finally:
             with trio.CancelScope(shield=True), trio.move_on_after(CLEAN_UP_TIMEOUT_S + 5):
                 await self._workload.remove_all(CLEAN_UP_TIMEOUT_S)
+                await self._keeper.delete_markers()
         self._read_logs()
         self._reach("end")
 
@@ -267,7 +268,11 @@ class DrillRunner:
             await await_aof(
                 self._fleet, view.address, lambda text: self._on_event(Waiting(text, may_last=True))
             )
-        for view in (member.view for member in self._drill.saved_first(now) if member.view):
+        saved = self._drill.saved_first(now)
+        for member in primaries:
+            if member in saved or (member.view and member.view.info.get("aof_enabled") == "1"):
+                await self._keeper.mark(member)
+        for view in (member.view for member in saved if member.view):
             await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
         self._keeper.only_copies = {m.node_id: m.view for m in without_replica(now, primaries) if m.view}
         return primaries
@@ -282,11 +287,14 @@ class DrillRunner:
     async def _require_keys(self, primaries: Sequence[Member]) -> None:
         """Replicas may have copied a primary that returned without its files. Raises CtlError."""
         for before in (each for each in primaries if each.node_id not in self._keeper.only_copies):
-            view = next(
-                (each.view for each in (await self._look()).members if each.name == before.name), None
-            )
-            if view and before.view and (left := shortfall_of(view, before.view.info)):
+            now = next((each for each in (await self._look()).members if each.name == before.name), None)
+            if now is None or now.view is None or before.view is None:
+                continue
+            if left := shortfall_of(now.view, before.view.info):
                 raise CtlError(f"the shard of {before.name} has only {left}")
+            if now.is_primary:
+                timeout_s = self._opts.recover_timeout_s
+                await self._keeper.require_marker(before.node_id, before.view, now.view, timeout_s)
 
     async def _stage(self, title: str, work: Awaitable[T]) -> T:
         began_s = trio.current_time()

@@ -140,3 +140,22 @@ def test_the_expired_keys_of_an_old_file_excuse_no_loss(ctl: Any, upgrade: Upgra
     send(port, *(f"SET {number} x EX 86400" for number in range(10)))
     wait_until(lambda: send(port, "INFO")["db0"]["avg_ttl"] > 3_600_000, "the TTLs are sampled")
     assert "may lack data" in upgrade(f"$(mv {home}/old.rdb {home}/dump.rdb)")
+
+
+def test_an_older_file_with_the_same_keys_stops_the_upgrade(ctl: Any, upgrade: Upgrade, port: int) -> None:
+    home = ctl.directory / str(port)
+    send(port, "SAVE", "SET a newer")
+    (home / "dump.rdb").rename(home / "old.rdb")
+    swap = f"$(cd {home}; test -e old.rdb && mv dump.rdb new.rdb && mv old.rdb dump.rdb)"
+    assert "has not loaded its latest data file" in upgrade(swap)
+    subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=True)
+    (home / "new.rdb").rename(home / "dump.rdb")
+    subprocess.run([program(SERVER), home / "node.conf", "--daemonize", "yes"], check=True)
+    wait_until(lambda: send(port, "EXISTS a"), not_yet=(RedisError,))
+    ctl("resume", f"--addr=127.0.0.1:{port}", "--yes")
+    assert (send(port, "GET a"), send(port, "DBSIZE")) == ("newer", 1)
+
+
+def test_a_refused_marker_is_reported(upgrade: Upgrade, port: int) -> None:
+    send(port, "ACL SETUSER default resetkeys ~{shoal-ctl}:lock")
+    assert "only its key counts" in upgrade("", status=0)

@@ -34,20 +34,30 @@ def drill(ctl: Any) -> Any:
 
 
 @pytest.mark.parametrize(("verb", "replicas"), [(KILL, 0), (KILL, 1), (ROLLING, 0)])
+@pytest.mark.parametrize(
+    ("damage", "message"), [("rm", "0 of its 3 keys"), ("mv old.rdb", "a key that ctl had just written")]
+)
 def test_a_lost_data_file_fails_the_drill(
-    verb: tuple[str, ...], replicas: int, drill: Any, create: Create, redis_server_path: str
+    verb: tuple[str, ...],
+    replicas: int,
+    damage: str,
+    message: str,
+    drill: Any,
+    create: Create,
+    redis_server_path: str,
 ) -> None:
     port = create(1 + replicas, replicas, "--server", redis_server_path)
-    send(port, "SET b kept", "SET c kept")
+    send(port, "SET b kept", "SET c old", "SAVE", "SET c kept")
     home, stop = drill.directory / str(port), f"{program('redis-cli')} -p {port} SHUTDOWN NOSAVE"
-    start = f"rm {home}/dump.rdb; {redis_server_path} {home}/node.conf --daemonize yes"
+    (home / "dump.rdb").rename(home / "old.rdb")
+    start = f"cd {home}; {damage} dump.rdb; {redis_server_path} {home}/node.conf --daemonize yes"
     try:
         said = drill(
             *verb, f"--addr=127.0.0.1:{port}", "--fault-command", stop, "--heal-command", start, status=1
         )
     finally:
         subprocess.run(stop.split(), check=False)
-    assert "0 of its 3 keys" in " ".join(said.split())
+    assert message in " ".join(said.split())
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,55 @@
+"""A key that shows whether a restarted primary has loaded its latest data file.
+
+ctl writes it before the node's last save, so no older file has it. Key counts cannot tell that: an older
+file may have the same keys. The marker expires, since ctl may be killed before it deletes it.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Sequence
+
+import trio
+
+from ctl.execute.call import call_each
+from ctl.execute.fleet import Fleet
+from ctl.execute.local.cluster import READY_EVERY_S
+from ctl.plan.capacity import Capacity
+from ctl.snapshot import Address, Member
+from gossip.slots import key_slot
+from node.resp.client import ReplyError
+
+VALID_MS = 23 * 3_600_000
+_TTL_MS = 24 * 3_600_000
+_ROOM_BYTES = 64 << 10
+
+
+async def write_marker(fleet: Fleet, primary: Member) -> str:
+    """Returns the key; empty if the node refuses it, or is so full that it may evict."""
+    assert primary.view is not None, "it has answered"
+    node = primary.view.address
+    if Capacity.of(node, primary.view.info).shortage(_ROOM_BYTES):
+        return ""
+    while key_slot((key := f"shoal-ctl:restart:{secrets.token_hex(8)}").encode()) not in primary.line.slots:
+        pass
+    [answer] = await call_each(fleet, [node], ("SET", key, "", "PX", _TTL_MS))
+    return "" if isinstance(answer.reply, ReplyError) else key
+
+
+async def has_marker(fleet: Fleet, node: Address, marker: str, timeout_s: float) -> bool | None:
+    """None if the node does not say. After a start, it serves no key for a few seconds."""
+    with trio.move_on_after(timeout_s):
+        while True:
+            [answer] = await call_each(fleet, [node], ("EXISTS", marker))
+            if not isinstance(answer.reply, ReplyError):
+                return bool(answer.reply)
+            if not answer.reply.text.startswith(("CLUSTERDOWN", "LOADING", "BUSY", "TRYAGAIN")):
+                break
+            await trio.sleep(READY_EVERY_S)
+    return None
+
+
+async def delete_marker(fleet: Fleet, nodes: Sequence[Address], marker: str) -> None:
+    """All of `nodes` but the key's owner refuse."""
+    if marker:
+        await call_each(fleet, nodes, ("DEL", marker))
