@@ -40,7 +40,7 @@ from node.search.catalog.files import (
     take_records,
 )
 from node.search.index.index import Index
-from node.search.index.indexer import total_dead_bytes, total_vacant_bytes
+from node.search.index.indexer import IndexTotals
 from node.search.index.schema import Schema
 
 _SCANS_MAX = 2  # in the background; each holds a batch of key names
@@ -68,6 +68,7 @@ class Search:
         self._context = context
         self.config = context.config
         self.memory = QueryMemory(context.config)
+        self._totals = IndexTotals()
         self.indexes: dict[bytes, Index] = {}
         self.dictionaries: dict[bytes, set[bytes]] = {}
         self.catalog: Catalog | None = None
@@ -206,7 +207,7 @@ class Search:
         """
         index = self.indexes.get(schema.name)
         if index is None or not index.extend(schema):
-            new = Index(schema, self._database, self._clock)
+            new = Index(schema, self._database, self._clock, self._totals)
             if index is not None:
                 self._retire(index)
             index = self.indexes[schema.name] = new
@@ -286,11 +287,11 @@ class Search:
 
     def dead_bytes(self) -> int:
         """Estimates what purges of all indexes would free."""
-        return total_dead_bytes()
+        return self._totals.dead_bytes
 
     def vacant_bytes(self) -> int:
         """The room that all indexes keep for further documents."""
-        return total_vacant_bytes()
+        return self._totals.vacant_bytes
 
     def dropped_bytes(self) -> int:
         """Estimates what `free_dropped` can free."""

@@ -25,7 +25,7 @@ from node.search.budget import Budget
 from node.search.index.documents import Documents, View
 from node.search.index.expansion import matching_terms, similar_terms
 from node.search.index.graph_snapshot import GraphSnapshot
-from node.search.index.indexer import Column, Indexer
+from node.search.index.indexer import Column, Indexer, IndexTotals
 from node.search.index.iterators import Everything, Term
 from node.search.index.languages import Stems
 from node.search.index.numbers import Numbers
@@ -57,7 +57,7 @@ class Index:
 
     scanned_bytes: ClassVar[int] = 0  # what the scans of all indexes have added to `counted_bytes`
 
-    def __init__(self, schema: Schema, database: Database, clock: Clock) -> None:
+    def __init__(self, schema: Schema, database: Database, clock: Clock, totals: IndexTotals) -> None:
         self.schema = schema
         self.uses, self.used_ms = 0, clock.now_ms
         self.dialects: set[int] = set()  # of its queries
@@ -75,7 +75,9 @@ class Index:
         self.numbers: dict[bytes, Numbers] = {}
         self.vectors: dict[bytes, Vectors] = {}
         self.sources: dict[bytes, Source] = {}
-        self.indexer = Indexer(schema, IndexRules(schema), self.stems, self.documents, self.missing, clock)
+        self.indexer = Indexer(
+            schema, IndexRules(schema), self.stems, self.documents, self.missing, clock, totals
+        )
         self.failures = self.indexer.failures
         self._database = database
         self._clock = clock

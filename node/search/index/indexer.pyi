@@ -9,8 +9,9 @@ from node.search.index.schema import Field, Schema
 from node.search.index.sort_keys import SortKeys
 from node.search.index.terms import Terms
 
-def total_dead_bytes() -> int: ...
-def total_vacant_bytes() -> int: ...
+class IndexTotals:
+    dead_bytes: int
+    vacant_bytes: int
 
 class Column:
     sort_keys: SortKeys | None
@@ -35,6 +36,7 @@ class Indexer:
         documents: Documents,
         missing: Terms,
         clock: Clock,
+        totals: IndexTotals,
     ) -> None: ...
     def measure(self, is_purging: bool) -> None: ...
     def close(self) -> None: ...

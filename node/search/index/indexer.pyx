@@ -55,15 +55,13 @@ cdef enum:
     NUMBER_BYTES = 32  # text of this size takes about as much memory as a number
 
 cdef dict _KINDS = {"TEXT": TEXT, "TAG": TAG, "NUMERIC": NUMERIC, "GEO": GEO, "GEOSHAPE": GEOSHAPE, "VECTOR": VECTOR}
-cdef Py_ssize_t _total_dead_bytes = 0, _total_vacant_bytes = 0
 
 
-def total_dead_bytes():
-    return _total_dead_bytes
+@cython.final
+cdef class IndexTotals:
+    """The sums over a node's indexes."""
 
-
-def total_vacant_bytes():
-    return _total_vacant_bytes
+    cdef readonly Py_ssize_t dead_bytes, vacant_bytes
 
 
 cdef struct Sizes:  # of an index
@@ -218,6 +216,7 @@ cdef class Column:
 
 
 @cython.final
+@cython.no_gc_clear  # `__dealloc__` needs the totals
 cdef class Indexer:
     """Updates the index entries of a key.
 
@@ -239,6 +238,7 @@ cdef class Indexer:
     cdef Documents _documents
     cdef Terms _missing
     cdef Clock _clock
+    cdef IndexTotals _totals
     cdef Table _stop_words
     cdef object _rules, _stems
     cdef list _inputs
@@ -249,7 +249,11 @@ cdef class Indexer:
     cdef Buffer _word
     cdef Buffer _queue  # keys, each followed by its size
 
-    def __cinit__(self, schema, rules, stems, Documents documents not None, Terms missing not None, Clock clock not None):
+    def __cinit__(
+        self, schema, rules, stems, Documents documents not None, Terms missing not None, Clock clock not None,
+        IndexTotals totals not None,
+    ):
+        self._totals = totals
         self._rules, self._stems, self._documents, self._missing, self._clock = rules, stems, documents, missing, clock
         self.prefixes, self._inputs, self._is_json = rules.prefixes, rules.inputs, schema.is_json
         self._score, self._language = schema.score, rules.language
@@ -260,7 +264,8 @@ cdef class Indexer:
     def __dealloc__(self):
         close(&self._word)
         close(&self._queue)
-        self._report(0, 0)
+        if self._totals is not None:
+            self._report(0, 0)
 
     cdef Sizes _sizes(self) noexcept:
         cdef Documents documents = self._documents
@@ -278,9 +283,8 @@ cdef class Indexer:
         self._report(max(dead_bytes, 0), sizes.vacant_bytes)
 
     cdef void _report(self, Py_ssize_t dead_bytes, Py_ssize_t vacant_bytes) noexcept:
-        global _total_dead_bytes, _total_vacant_bytes
-        _total_dead_bytes += dead_bytes - self.dead_bytes
-        _total_vacant_bytes += vacant_bytes - self.vacant_bytes
+        self._totals.dead_bytes += dead_bytes - self.dead_bytes
+        self._totals.vacant_bytes += vacant_bytes - self.vacant_bytes
         self.dead_bytes, self.vacant_bytes = dead_bytes, vacant_bytes
 
     def measure(self, bint is_purging):

@@ -306,6 +306,15 @@ def test_what_writers_add_is_made_up_for_at_once(client, limit, used, monkeypatc
         assert used() < 320 * KB
 
 
+def test_the_indexes_of_another_node_in_the_process_do_not_raise_the_limit(client, replica, limit, used):
+    replica.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+    for number in range(2000):
+        replica.call("HSET", "document", "t", f"word{number}")
+    fill(client, 200)
+    limit(100 * KB, "allkeys-lru")
+    assert used() <= 100 * KB
+
+
 def test_the_time_over_the_limit_is_reported(client, limit):
     fill(client, 50)
     limit(10 * KB)

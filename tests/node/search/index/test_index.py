@@ -24,6 +24,7 @@ from node.search.budget import Budget, QueryMemory
 from node.search.catalog.definitions import parse_definition
 from node.search.index.hits import hits_of
 from node.search.index.index import Index
+from node.search.index.indexer import IndexTotals
 from node.search.index.tokens import distance_between, fold, words_in
 from node.search.query import nearest
 from node.search.query.matching import select
@@ -42,7 +43,10 @@ class Indexed:
         self.clock = Clock()
         self.clock.now_ms = 1000
         self.index = Index(
-            parse_definition(b"i", [b"SCHEMA", *fields.encode().split()])[0], self.db, self.clock
+            parse_definition(b"i", [b"SCHEMA", *fields.encode().split()])[0],
+            self.db,
+            self.clock,
+            IndexTotals(),
         )
 
     def put(self, key: bytes, **fields: bytes) -> None:
