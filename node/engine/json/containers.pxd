@@ -12,7 +12,7 @@ cdef struct Splice:  # replaces some children of a container
     bint moves  # the removed children live on elsewhere, and are not freed
 
 
-cdef bint seal(Pile* out, size_t head, bint is_object, size_t count, bint has_big) noexcept nogil
+cdef bint seal(Pile* out, size_t head, bint is_object, size_t count, bint has_big, bint is_loading) noexcept nogil
 cdef void add_spliced(Pile* out, Item container, const Splice* splice) noexcept nogil
 cdef void splice_big(Big* big, const Splice* splice) noexcept nogil
 

@@ -2,9 +2,12 @@
 """Makes, changes, copies and frees arrays and objects. items.pxd has the layout.
 
 A change rewrites only the runs that it touches: their children are gathered with their tags, and cut into runs again.
+
+The cuts affect the size, since one wide number widens or unpacks its whole run. Loading therefore searches for the cuts that
+take the least memory: no history of edits has better ones. A deletion does the same if it joins or splits runs.
 """
 
-from libc.stdint cimport SIZE_MAX, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport SIZE_MAX, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.memory cimport block_bytes, defragmented_block, give_block, take_block
@@ -18,11 +21,30 @@ from node.engine.json.piles cimport add, close_pile, open_pile, room
 
 cdef enum:
     RUN_MEMBERS_MAX = 16  # in a big object, where each lookup scans a run
-    PACKED_MIN = 4  # numbers
+    PACKED_MIN = 2  # numbers. With more, a deletion could enlarge a run by unpacking it
     PACKED_BYTES_MAX = 8 * (RUN_CHILDREN_MAX + 1)
+    ROUNDING_BYTES = 16  # the coarsest step of `block_bytes`
+    TINY_BYTES_MAX = 3  # of children that the smallest block rounds up by more than a step
+
+cdef enum Cuts:
+    FULL
+    HALF_FULL  # unless all children fit one run
+    SMALLEST
+
+
+cdef struct Start:  # where the last run may start, in the search for the smallest cuts
+    size_t position, offset
+    size_t bytes_before  # of the smallest runs up to here
+    size_t end_max  # the last position at which that run may end
+    size_t width  # of its widest number
 
 
 # Runs
+
+
+cdef inline int _family_of(char tag) noexcept nogil:
+    """Numbers of one family can be packed together. MIXED for any other item."""
+    return tag & FAMILY if tag & FAMILY in (INTEGER, DECIMAL) or tag == DOUBLE else MIXED
 
 
 cdef int _pack(const char* items, size_t* size, size_t count, char* packed) noexcept nogil:
@@ -31,10 +53,7 @@ cdef int _pack(const char* items, size_t* size, size_t count, char* packed) noex
     cdef const char* at = items
     cdef uint64_t word
     cdef size_t nth
-    if count < PACKED_MIN:
-        return MIXED
-    family = items[0] & FAMILY
-    if family != INTEGER and family != DECIMAL and items[0] != DOUBLE:
+    if count < PACKED_MIN or (family := _family_of(items[0])) == MIXED:
         return MIXED
     while at < items + size[0]:
         if at[0] & FAMILY != family or not at[0] & WIDTH:
@@ -90,19 +109,77 @@ cdef inline size_t _first_of(const Big* big, size_t run) noexcept nogil:
     return big.runs[run].first if run < big.run_count else big.count
 
 
-cdef void _cut(Pile* runs, Big* big, const char* items, size_t size, size_t first, size_t count, bint leaves_room) noexcept nogil:
-    """Makes runs of `count` children. With `leaves_room`, what does not fit one run fills each by half."""
+cdef inline const char* _behind_child(const Big* big, const char* at) noexcept nogil:
+    return behind(behind(at) if big.is_object else at)
+
+
+cdef void _find_last_runs(const Big* big, const char* items, size_t count, uint8_t* lengths) noexcept nogil:
+    """Sets `lengths[n]` to the length of the last run in the smallest layout of the children up to number n.
+
+    This is dynamic programming. A start is dropped once a later one is as good whatever follows, so only a few are open.
+    """
+    cdef Start[RUN_CHILDREN_MAX + 1] starts
+    cdef size_t[RUN_CHILDREN_MAX + 1] bounds  # what each start has cost so far, at least
+    cdef size_t open_count = 0, offset = 0, least = 0, packs_from = 0, end, nth, kept, width, size, length, best, tiny_end
+    cdef int family = MIXED, previous
+    cdef Start start
+    for end in range(1, count + 1):
+        starts[open_count], bounds[open_count] = Start(end - 1, offset, least, end - 1 + _children_max(big), 0), 0
+        previous, family, width = family, _family_of(items[offset]), items[offset] & WIDTH
+        if family == MIXED or family != previous:
+            packs_from = end - (family != MIXED)
+        offset, kept, best = _behind_child(big, items + offset) - items, 0, SIZE_MAX
+        # The newest start replaces no other while its run is tiny, or is a number that is yet to be packed
+        tiny_end = end - (family == MIXED)
+        if offset - starts[open_count].offset <= TINY_BYTES_MAX:
+            tiny_end = end - 1 + TINY_BYTES_MAX
+        for nth in range(open_count + 1):
+            start = starts[nth]
+            length, size = end - start.position, offset - start.offset
+            if bounds[nth] >= least and length > PACKED_MIN:
+                start.end_max = min(start.end_max, tiny_end)
+            if length > 1 and (start.bytes_before >= least or end > start.end_max or size > RUN_BYTES_MAX):
+                continue
+            start.width = max(start.width, width)
+            if start.position >= packs_from and length >= PACKED_MIN:
+                size = min(size, length * start.width)
+            best = min(best, (start.bytes_before + block_bytes(1 + size)) << COUNT_BITS | length)
+            starts[kept], bounds[kept] = start, start.bytes_before + size - size % ROUNDING_BYTES
+            kept += 1
+        open_count, least, lengths[end - 1] = kept, (best >> COUNT_BITS) + sizeof(Run), best & RUN_CHILDREN_MAX
+
+
+cdef const uint8_t* _smallest_runs(Pile* out, const Big* big, const char* items, size_t count) noexcept nogil:
+    """The lengths of the runs that take the least memory, in order. They are stored in `out`."""
+    cdef uint8_t* lengths = <uint8_t*> room(out, count)
+    cdef uint8_t* first = lengths + count
+    _find_last_runs(big, items, count, lengths)
+    while count:
+        first -= 1
+        first[0] = lengths[count - 1]
+        count -= first[0]
+    return first
+
+
+cdef void _cut(Pile* runs, Big* big, const char* items, size_t size, size_t first, size_t count, Cuts cuts) noexcept nogil:
+    """Makes runs of `count` children."""
     cdef size_t children_max = _children_max(big), taken, taken_bytes
+    cdef bint leaves_room = cuts == HALF_FULL
     cdef char[PACKED_BYTES_MAX] packed
     cdef const char* end
     cdef int packing
+    cdef Pile plan
     cdef Run run
+    open_pile(&plan)
+    cdef const uint8_t* lengths = _smallest_runs(&plan, big, items, count) if cuts == SMALLEST else NULL
     while count:
+        if lengths != NULL:
+            children_max, lengths = lengths[0], lengths + 1
         taken, taken_bytes = count, size
         if count > children_max or size > RUN_BYTES_MAX:
             taken = taken_bytes = 0
             while taken < min(count, children_max >> leaves_room):
-                end = behind(behind(items + taken_bytes) if big.is_object else items + taken_bytes)
+                end = _behind_child(big, items + taken_bytes)
                 if taken and end - items > RUN_BYTES_MAX >> leaves_room:
                     break
                 taken, taken_bytes = taken + 1, end - items
@@ -114,9 +191,10 @@ cdef void _cut(Pile* runs, Big* big, const char* items, size_t size, size_t firs
         big.bytes += block_bytes(run.size)
         add(runs, &run, sizeof(Run))
         items, first, count = end, first + taken, count - taken
+    close_pile(&plan)
 
 
-cdef void _replace_runs(Big* big, size_t low, size_t high, const Pile* runs) noexcept nogil:
+cdef void _replace_runs(Big* big, size_t low, size_t high, const Pile* runs, Cuts cuts) noexcept nogil:
     """Frees the runs from `low` to before `high`, and puts others in their place."""
     cdef size_t added = runs.size // sizeof(Run), run
     cdef size_t count = big.run_count - (high - low) + added, capacity = big.run_capacity
@@ -125,7 +203,7 @@ cdef void _replace_runs(Big* big, size_t low, size_t high, const Pile* runs) noe
         big.bytes -= block_bytes(old[run].size)
         give_block(old[run].block, old[run].size)
     if count > capacity or count < capacity // 4:
-        big.run_capacity = <uint32_t> (count + min(count, capacity) // 2 + (count == 0))
+        big.run_capacity = <uint32_t> (count + (0 if cuts == SMALLEST else min(count, capacity) // 2) + (count == 0))
         big.runs = <Run*> take_block(big.run_capacity * sizeof(Run))
         big.bytes += block_bytes(big.run_capacity * sizeof(Run)) - block_bytes(capacity * sizeof(Run))
     if old != NULL and (big.runs != old or low + added != high):
@@ -140,22 +218,22 @@ cdef void _replace_runs(Big* big, size_t low, size_t high, const Pile* runs) noe
 # Making and changing
 
 
-cdef Big* _new_big(const char* items, size_t size, bint is_object, size_t count, bint has_big) noexcept nogil:
+cdef Big* _new_big(const char* items, size_t size, bint is_object, size_t count, bint has_big, Cuts cuts) noexcept nogil:
     cdef Big* big = <Big*> take_block(sizeof(Big))
     cdef Pile runs
     memset(big, 0, sizeof(Big))
     big.is_object, big.count = is_object, <uint32_t> count
     big.bytes = sizeof(Big) + (bytes_below(items, size) if has_big else 0)
     open_pile(&runs)
-    _cut(&runs, big, items, size, 0, count, False)
-    _replace_runs(big, 0, 0, &runs)
+    _cut(&runs, big, items, size, 0, count, cuts)
+    _replace_runs(big, 0, 0, &runs, cuts)
     close_pile(&runs)
     if is_object:
         index_members(big, 0, count)
     return big
 
 
-cdef bint seal(Pile* out, size_t head, bint is_object, size_t count, bint has_big) noexcept nogil:
+cdef bint seal(Pile* out, size_t head, bint is_object, size_t count, bint has_big, bint is_loading) noexcept nogil:
     """Turns the end of `out` into a container: CONTAINER_HEAD_BYTES at offset `head`, then children. True if it is big."""
     cdef char* at = out.start + head
     cdef size_t size = out.size - head - CONTAINER_HEAD_BYTES
@@ -163,7 +241,7 @@ cdef bint seal(Pile* out, size_t head, bint is_object, size_t count, bint has_bi
     cdef uint16_t sizes
     cdef Big* big
     if has_big or count > RUN_CHILDREN_MAX or size > RUN_BYTES_MAX:
-        big = _new_big(at + CONTAINER_HEAD_BYTES, size, is_object, count, has_big)
+        big = _new_big(at + CONTAINER_HEAD_BYTES, size, is_object, count, has_big, SMALLEST if is_loading else FULL)
         at[0] = BIG_OBJECT if is_object else BIG_ARRAY
         out.size = head + 1
         add(out, &big, sizeof(big))
@@ -188,7 +266,7 @@ cdef void add_spliced(Pile* out, Item container, const Splice* splice) noexcept 
     _gather_front(out, &run, splice.position, count, splice)
     skip_children(&run, splice.removed)
     _gather(out, &run, run.at, run.end)
-    seal(out, head, run.is_object, count - splice.removed + splice.added, bytes_below(splice.items, splice.size) != 0)
+    seal(out, head, run.is_object, count - splice.removed + splice.added, bytes_below(splice.items, splice.size) != 0, False)
 
 
 cdef void _let_go_of_removed(Big* big, const Splice* splice) noexcept nogil:
@@ -210,6 +288,7 @@ cdef void splice_big(Big* big, const Splice* splice) noexcept nogil:
     cdef size_t low = big.run_count, high = big.run_count, end = splice.position + splice.removed, first, count, run
     cdef Children children
     cdef Pile items, runs
+    cdef Cuts cuts = HALF_FULL if splice.position < big.count else FULL
     open_pile(&items)
     open_pile(&runs)
     if splice.removed:
@@ -236,11 +315,13 @@ cdef void splice_big(Big* big, const Splice* splice) noexcept nogil:
             open_run(&children, big, high)
             _gather(&items, &children, children.at, children.end)
             high += 1
-    _cut(&runs, big, items.start, items.size, first, count, splice.position < big.count)
+    if high > low + 1 or (splice.removed and not splice.keeps_name and items.size > RUN_BYTES_MAX):
+        cuts = SMALLEST
+    _cut(&runs, big, items.start, items.size, first, count, cuts)
     if splice.added != splice.removed:
         for run in range(high, big.run_count):
             big.runs[run].first += <uint32_t> (splice.added - splice.removed)
-    _replace_runs(big, low, high, &runs)
+    _replace_runs(big, low, high, &runs, cuts)
     big.count += <uint32_t> (splice.added - splice.removed)
     big.bytes += bytes_below(splice.items, splice.size)
     if big.is_object and not splice.keeps_name:

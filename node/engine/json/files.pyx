@@ -251,6 +251,7 @@ cdef bint _load(Input* data, int version, const Limits* _limits, Loaded* value) 
     cdef Parser parser
     cdef bint is_whole
     open_parser(&parser)
+    parser.is_loading = True
     is_whole = _read_document(&parser, data, version, value)
     if is_whole:
         document = document_for(parser.items.start, parser.items.size)

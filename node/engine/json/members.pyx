@@ -98,29 +98,33 @@ cdef void unindex_member(Big* big, Item name, size_t position) noexcept nogil:
     big.index[at] = REMOVED
 
 
+cdef inline size_t _used_max(const Big* big) noexcept nogil:
+    return big.index_capacity // 4 * 3
+
+
 cdef void _renew_index(Big* big) noexcept nogil:
-    """Replaces the index with an empty one that suits the number of members, or with none."""
+    """Replaces the index with an empty one that suits the number of members, or with none.
+
+    The first is as small as possible, or loading could enlarge an object. A later one has room for an eighth more.
+    """
+    cdef size_t wanted = big.count + (big.count // 8 if big.index != NULL else 0)
     if big.index != NULL:
         give_block(<char*> big.index, big.index_capacity * sizeof(uint32_t))
         big.bytes -= block_bytes(big.index_capacity * sizeof(uint32_t))
     big.index, big.index_capacity, big.index_used = NULL, 0, 0
     if big.count > UNINDEXED_MAX:
         big.index_capacity = UNINDEXED_MAX
-        while big.index_capacity < big.count + big.count // 2:
+        while _used_max(big) < wanted:
             big.index_capacity *= 2
         big.index = <uint32_t*> take_block(big.index_capacity * sizeof(uint32_t))
         memset(big.index, FREE, big.index_capacity * sizeof(uint32_t))
         big.bytes += block_bytes(big.index_capacity * sizeof(uint32_t))
 
 
-cdef void index_members(Big* big, size_t position, size_t count) noexcept nogil:
-    """Call it after each change to an object's names, with the members that are new."""
+cdef void _add_entries(Big* big, size_t position, size_t count) noexcept nogil:
     cdef Children children
     cdef Item name, child
     cdef uint32_t at, mark
-    if big.index_used + count > big.index_capacity // 4 * 3 or big.count < big.index_capacity // 8:
-        _renew_index(big)
-        position, count = 0, big.count
     if big.index == NULL or not count:
         return
     open_big_at(&children, big, position)
@@ -132,3 +136,14 @@ cdef void index_members(Big* big, size_t position, size_t count) noexcept nogil:
         position += 1
         count -= 1
         big.index[at] = mark | <uint32_t> position
+
+
+cdef void index_members(Big* big, size_t position, size_t count) noexcept nogil:
+    """Call it after each change to an object's names, with the member that is new, or with all of a new object.
+
+    A member that fills a gap reuses a removed entry, so a deletion never enlarges the index.
+    """
+    _add_entries(big, position, count)
+    if big.index == NULL or big.index_used > _used_max(big) or big.count < big.index_capacity // 8:
+        _renew_index(big)
+        _add_entries(big, 0, big.count)

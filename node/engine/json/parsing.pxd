@@ -17,6 +17,7 @@ cdef struct Parser:
     size_t big_count  # big containers made
     int depth, deepest
     bint only_checks  # containers are not kept, so any thread may parse
+    bint is_loading  # big containers get their smallest layout, which takes longer
     bint has_object  # set by each object
 
 
@@ -29,7 +30,7 @@ cdef struct Opened:  # a container that is being read
 cdef inline void open_parser(Parser* parser) noexcept nogil:
     open_pile(&parser.items)
     parser.error, parser.precision = NULL, NULL
-    parser.big_count = parser.depth = parser.deepest = parser.only_checks = parser.has_object = 0
+    parser.big_count = parser.depth = parser.deepest = parser.only_checks = parser.is_loading = parser.has_object = 0
 
 
 cdef inline const char* behind_space(const char* at, const char* end) noexcept nogil:

@@ -193,13 +193,14 @@ cdef bint _merge_repeated(Parser* parser, Opened* opened) noexcept nogil:
 cdef bint end_container(Parser* parser, Opened* opened, bint is_whole) noexcept nogil:
     """Makes an item of the children, or discards them if the container is not whole. Returns whether all is well."""
     cdef size_t first = opened.head + CONTAINER_HEAD_BYTES
+    cdef bint has_big = parser.big_count != opened.big_count
     parser.depth -= 1
     if is_whole and opened.count > CHILDREN_MAX:
         is_whole = _refuse(parser, parser.end, b"too many elements") != NULL
     if is_whole and not parser.only_checks and (not opened.may_repeat or _merge_repeated(parser, opened)):
-        parser.big_count += seal(&parser.items, opened.head, opened.is_object, opened.count, parser.big_count != opened.big_count)
+        parser.big_count += seal(&parser.items, opened.head, opened.is_object, opened.count, has_big, parser.is_loading)
         return True
-    if parser.big_count != opened.big_count:
+    if has_big:
         free_below(parser.items.start + first, parser.items.size - first)
     parser.items.size = opened.head
     return is_whole and parser.only_checks

@@ -62,7 +62,7 @@ cdef inline void _add_item(Pile* out, Item item) noexcept nogil:
 cdef void _add_empty(Pile* out, bint is_object) noexcept nogil:
     room(out, CONTAINER_HEAD_BYTES)
     out.size += CONTAINER_HEAD_BYTES
-    seal(out, out.size - CONTAINER_HEAD_BYTES, is_object, 0, False)
+    seal(out, out.size - CONTAINER_HEAD_BYTES, is_object, 0, False, False)
 
 
 # Setting
