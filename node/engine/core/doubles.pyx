@@ -11,8 +11,6 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport strtod
 from libc.string cimport memcpy, memset
 
-from node.base.free_memory cimport can_allocate
-from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport write_integer
 
 cdef extern from *:
@@ -38,10 +36,12 @@ cdef enum:
     TENS = 617  # number of powers of ten, starting at TENS_MIN
     DIGITS_MAX = 17
     PLAIN_DECIMALS = 6
-    SHORT_BYTES = 64
-    UNCHECKED_BYTES = 1 << 20  # a longer text counts as invalid if there is no memory for a copy
+    COPIED_BYTES = 1024  # a longer text is condensed
+    KEPT_DIGITS = 800  # the midpoint of two doubles has at most 768
+    KEPT_REST_BYTES = 16  # more than "infinity"
 
 cdef double INTEGER_MAX = 4611686018427387904.0  # 2^62
+cdef int64_t EXPONENT_MAX = 1LL << 48  # no text has enough digits to make up for it
 cdef double[POWERS] _powers
 cdef int _power
 _powers[0] = 1
@@ -111,30 +111,82 @@ cdef bint parse_bound(const char* text, size_t size, double* value) noexcept nog
     return _parse_short(text, size, value) or _parse_any(text, size, value, True)
 
 
+cdef const char* _read_exponent(const char* start, const char* end, char letter, int64_t* exponent) noexcept nogil:
+    """Adds the exponent at `start`, if there is one; returns its end."""
+    cdef int64_t number = 0
+    if end - start < 2 or start[0] | 0x20 != letter:
+        return start
+    cdef const char* first = start + 1 + (start[1] in b"+-")
+    cdef const char* at = first
+    while at < end and c"0" <= at[0] <= c"9":
+        number = min(number * 10 + (at[0] & 15), EXPONENT_MAX)
+        at += 1
+    exponent[0] += -number if start[1] == c"-" else number
+    return at if at > first else start
+
+
+cdef char* _condense_digits(char* to, const char** text, const char* end, bint is_hex) noexcept nogil:
+    """Rewrites the digits and the exponent at `text`, if any, and moves it past them. Returns the end of the output."""
+    cdef const char* at = text[0]
+    cdef bint has_point = False, has_more = False
+    cdef int64_t count = 0, exponent = -1
+    while at < end:
+        if at[0] == c"." and not has_point:
+            has_point = True
+        elif not (c"0" <= at[0] <= c"9" or (is_hex and c"a" <= at[0] | 0x20 <= c"f")):
+            break
+        elif count < KEPT_DIGITS:
+            to[count] = at[0]
+            count += count > 0 or at[0] != c"0"
+            exponent -= has_point
+        else:
+            has_more |= at[0] != c"0"
+            exponent += not has_point
+        at += 1
+    if at == text[0] + has_point:
+        return to
+    to[count] = c"1" if has_more else c"0"  # stands for all dropped digits, which can only break a tie
+    to[count + 1] = c"p" if is_hex else c"e"
+    exponent *= 4 if is_hex else 1
+    text[0] = _read_exponent(at, end, to[count + 1], &exponent)
+    return to + count + 2 + write_integer(to + count + 2, exponent)
+
+
+cdef size_t _condense(char* out, const char* at, const char* end) noexcept nogil:
+    """Writes a text of under COPIED_BYTES that means the same to strtod, and returns its size."""
+    cdef const char* start = at
+    while at < end and at[0] in b" \t\n\v\f\r":
+        start, at = at, at + 1
+    at += at < end and at[0] in b"+-"
+    cdef bint is_hex = end - at >= 2 and at[0] == c"0" and at[1] | 0x20 == c"x"
+    at += 2 * is_hex
+    memcpy(out, start, at - start)
+    cdef char* to = out + (at - start)
+    to = _condense_digits(to, &at, end, is_hex)
+    cdef size_t rest = min(end - at, KEPT_REST_BYTES)
+    memcpy(to, at, rest)
+    return to + rest - out
+
+
 cdef bint _parse_any(const char* text, size_t size, double* value, bint lenient) noexcept nogil:
-    cdef char[SHORT_BYTES] short_copy
-    if size > UNCHECKED_BYTES and not can_allocate(size):
-        return False
-    cdef char* copied = &short_copy[0] if size < SHORT_BYTES else <char*> allocate(size + 1)
+    cdef char[COPIED_BYTES] copied
     cdef char* end
-    cdef bint is_number
-    memcpy(copied, text, size)
+    if size < COPIED_BYTES:
+        memcpy(copied, text, size)
+    else:
+        size = _condense(copied, text, text + size)
     copied[size] = 0
     (&errno)[0] = 0
     value[0] = strtod(copied, &end)
     if lenient:
-        is_number = end[0] == 0 and not isnan(value[0])
-    else:
-        is_number = (
-            size != 0
-            and end == copied + size
-            and not isnan(value[0])
-            and not (<unsigned char> copied[0] <= 32)
-            and not (errno == ERANGE and (isinf(value[0]) or value[0] == 0))
-        )
-    if copied != &short_copy[0]:
-        free(copied)
-    return is_number
+        return end[0] == 0 and not isnan(value[0])
+    return (
+        size != 0
+        and end == &copied[size]
+        and not isnan(value[0])
+        and not (<unsigned char> copied[0] <= 32)
+        and not (errno == ERANGE and (isinf(value[0]) or value[0] == 0))
+    )
 
 
 # Writing

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import math
 import random
 import struct
@@ -67,3 +68,24 @@ def test_text_is_read_as_arguments_are() -> None:
 def test_a_bound_may_be_out_of_range(text: bytes) -> None:
     reported = text.partition(b"\0")[0].lstrip()
     assert doubles.bound(text) == (c_float(reported) if reported else 0.0)
+
+
+def test_a_long_text_is_read_as_the_c_library_reads_it() -> None:
+    rng, strtod, rest = random.Random(3), ctypes.CDLL(None).strtod, ctypes.c_char_p()
+    strtod.restype = ctypes.c_double
+    zeros, tie, least_tie = b"0" * 1100, b"9007199254740993", b"%01075d" % 5**1075
+    parts = [
+        [b"", b"", b"-", b"+", b" \t" * 600, b"0x", b"-0X"],
+        [b"", zeros, zeros + tie, tie + zeros, b"7" * 1100, b"aF", b"infinity"],
+        [b"", b".", b"." + zeros, b"." + zeros + b"1", b"." + least_tie, b"." + least_tie + zeros + b"1"],
+        [b"", b"", b"e", b"e-", b"e-1100", b"E+1100", b"p-4400", b"e" + zeros + b"2", b"e" + b"9" * 30],
+        [b"", b"", b"", b" ", b".", b"x", b"\0" + zeros],
+    ]
+    for _ in range(10_000):
+        text = b"".join(map(rng.choice, parts))
+        number = strtod(text, ctypes.byref(rest))
+        assert repr(doubles.bound(text)) == repr(None if rest.value else number), text
+        if rest.value or b"\0" in text or b" " in text or math.isinf(number) != (b"inf" in text):
+            assert doubles.parse(text) is None, text
+        elif number:
+            assert doubles.parse(text) == number, text
