@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 cdef enum:
     SAMPLE_BITS = 128  # in a plain chunk
+    COMPRESSED_BYTES_MAX = 1 << 16  # of a stream, whatever CHUNK_SIZE is. Its samples take up to 64 times that when decoded
 
 
 cdef struct Sample:
@@ -37,5 +38,7 @@ cdef double double_from(uint64_t bits) noexcept nogil
 cdef Chunk* new_chunk(Sample first, size_t size, bint is_plain) noexcept nogil
 cdef bint append_sample(Chunk** chunk, Sample sample) noexcept nogil
 cdef size_t read_samples(const Chunk* chunk, int64_t high, Sample* samples) noexcept nogil
+cdef Chunk* fitted(Chunk* chunk) noexcept nogil
+cdef Chunk* next_part(const Chunk* whole, size_t* bit, Tail* tail) noexcept nogil
 cdef size_t chunk_memory(const Chunk* chunk) noexcept nogil
 cdef Chunk* checked_chunk(const Chunk* head, const char* stream) noexcept nogil

@@ -68,7 +68,7 @@ cdef Chunk* _allocate(Sample first, size_t size, size_t capacity, bint is_plain)
 
 
 cdef Chunk* new_chunk(Sample first, size_t size, bint is_plain) noexcept nogil:
-    cdef Chunk* chunk = _allocate(first, size, FIRST_CAPACITY, is_plain)
+    cdef Chunk* chunk = _allocate(first, size if is_plain else min(size, <size_t> COMPRESSED_BYTES_MAX), FIRST_CAPACITY, is_plain)
     if is_plain:
         memcpy(stream_of(chunk), &first, sizeof(Sample))
         chunk.bits = SAMPLE_BITS
@@ -154,6 +154,12 @@ cdef bint append_sample(Chunk** chunk, Sample sample) noexcept nogil:
     return True
 
 
+cdef Chunk* fitted(Chunk* chunk) noexcept nogil:
+    """Releases the spare capacity of a chunk."""
+    chunk.capacity = (chunk.bits + 7) // 8
+    return <Chunk*> resized(chunk, chunk_memory(chunk))
+
+
 # Reading
 
 
@@ -202,6 +208,19 @@ cdef size_t read_samples(const Chunk* chunk, int64_t high, Sample* samples) noex
         count += 1
         bit = _decode(stream_of(chunk), bit, &tail)
     return count
+
+
+cdef Chunk* next_part(const Chunk* whole, size_t* bit, Tail* tail) noexcept nogil:
+    """The next part of a compressed chunk that is too large; NULL after the last. `bit`, at first 0, and `tail` are the cursor."""
+    if bit[0] > whole.bits:
+        return NULL
+    if not bit[0]:
+        tail[0] = _first_tail(whole.first)
+    cdef Chunk* part = new_chunk(Sample(tail.time, double_from(tail.value)), whole.size, False)
+    while True:
+        bit[0] = _decode(stream_of(whole), bit[0], tail)
+        if bit[0] > whole.bits or not append_sample(&part, Sample(tail.time, double_from(tail.value))):
+            return fitted(part)
 
 
 cdef Chunk* checked_chunk(const Chunk* head, const char* stream) noexcept nogil:

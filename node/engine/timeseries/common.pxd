@@ -16,7 +16,6 @@ cdef inline Name name_in(Request request, int arg) noexcept nogil:
 
 
 cdef Series* existing_series(Request request, const Key* key) noexcept nogil
-cdef bint can_decode(Request request, const Series* series) noexcept nogil
 cdef bint is_time(Request request, int arg, int64_t* time) noexcept nogil
 cdef bint parse_span(Request request, int arg, Range* wanted) noexcept nogil
 cdef bint parse_range(Request request, int arg, int end, Range* wanted) noexcept nogil

@@ -8,13 +8,11 @@ from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, parse_double, write_doub
 from node.engine.core.numbers cimport is_integral, parse_integer, write_integer
 from node.engine.replies cimport reply_map
 from node.engine.timeseries.buckets cimport NO_TIME, aggregator_named
-from node.engine.timeseries.chunks cimport Sample
 from node.engine.timeseries.labels cimport label_name, label_value
 from node.engine.timeseries.ranges cimport AGGREGATORS_MAX, TIMES_MAX, Rows, close_rows, next_row, open_rows, whole_range
 from node.engine.timeseries.value cimport is_series, last_sample, series_in
 
 cdef enum:
-    UNCHECKED_CHUNK_BYTES = 1 << 16  # a byte holds up to four samples
     PLAIN_DIGITS_MAX = 17  # before the point, in a value without an exponent
     ITEM_BYTES_MAX = DOUBLE_BYTES_MAX + 3
 
@@ -31,14 +29,6 @@ cdef Series* existing_series(Request request, const Key* key) noexcept nogil:
 
 
 # The options of ranges. The functions return False if the request is refused.
-
-
-cdef bint can_decode(Request request, const Series* series) noexcept nogil:
-    """Whether there is memory for two readers of its chunks, which matters with a large CHUNK_SIZE. False if refused."""
-    cdef size_t at, most = 0
-    for at in range(series.chunk_count if series.settings.chunk_bytes > UNCHECKED_CHUNK_BYTES else 0):
-        most = max(most, <size_t> series.chunks[at].count)
-    return request.has_memory(3 * most * sizeof(Sample))
 
 
 cdef bint is_time(Request request, int arg, int64_t* time) noexcept nogil:
@@ -263,8 +253,6 @@ cdef void reply_row(Request request, int64_t time, const double* values, int cou
 cdef void reply_rows(Request request, View view, Range* wanted) noexcept nogil:
     cdef size_t start = request.out_bytes, count = 0
     cdef Rows rows
-    if not can_decode(request, view.series):
-        return
     open_rows(&rows, view, wanted)
     while not request.is_cut and next_row(&rows) and not has_too_many_empty(request, wanted):
         reply_row(request, rows.time, rows.values, max(wanted.aggregator_count, 1))

@@ -22,6 +22,7 @@ from libc.string cimport memcpy, memset
 
 from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.limits cimport Limits
+from node.engine.core.memory cimport free
 from node.engine.core.records cimport VALUE
 from node.engine.core.values cimport Loaded, Saving, release
 from node.engine.files.listpacks cimport Text
@@ -35,7 +36,9 @@ from node.engine.timeseries.buckets cimport (
     AVG, COUNT, COUNT_ALL, COUNT_NAN, FIRST, LAST, MAX, MIN, NO_TIME, RANGE, STD_P, SUM, TWA, VAR_S, Bucket, Grid, aggregate,
     bucket_last, bucket_start, has_samples, later,
 )
-from node.engine.timeseries.chunks cimport SAMPLE_BITS, Chunk, Sample, Tail, bits_of, checked_chunk, double_from, stream_of
+from node.engine.timeseries.chunks cimport (
+    COMPRESSED_BYTES_MAX, SAMPLE_BITS, Chunk, Sample, Tail, bits_of, checked_chunk, double_from, next_part, stream_of,
+)
 from node.engine.timeseries.labels cimport Name, label_name, label_value
 from node.engine.timeseries.value cimport (
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, KEEP_SUM, LABELS_MAX, Rule, Series, Settings, add_rule, append_label, insert_chunk,
@@ -309,6 +312,19 @@ cdef void _load_rule(Input* data, int version, Series* series, Loaded* value) no
         reply_error(data, BAD_NUMBER)
 
 
+cdef void _append_chunk(Series* series, Chunk* chunk) noexcept nogil:
+    """Takes over a loaded chunk. One from Redis or an older node may have to be split."""
+    cdef size_t bit = 0
+    cdef Chunk* part
+    cdef Tail tail
+    if chunk.is_plain or chunk.size <= COMPRESSED_BYTES_MAX:
+        insert_chunk(series, series.chunk_count, chunk)
+        return
+    while (part := next_part(chunk, &bit, &tail)) != NULL:
+        insert_chunk(series, series.chunk_count, part)
+    free(chunk)
+
+
 cdef void _load_chunk(Input* data, Series* series, Loaded* value) noexcept nogil:
     cdef Chunk head
     cdef Chunk* chunk = NULL
@@ -335,7 +351,7 @@ cdef void _load_chunk(Input* data, Series* series, Loaded* value) noexcept nogil
     if chunk == NULL or chunk.first.time <= last_sample(series).time:
         reply_error(data, BAD_CHUNK)
     if chunk != NULL:
-        insert_chunk(series, series.chunk_count, chunk)
+        _append_chunk(series, chunk)
 
 
 cdef Series* _load_head(Input* data, int version, Loaded* value) noexcept nogil:

@@ -24,7 +24,7 @@ from node.engine.timeseries.buckets cimport (
 )
 from node.engine.timeseries.chunks cimport Sample
 from node.engine.timeseries.common cimport (
-    can_decode, has_too_many_empty, name_in, parse_range, reply_label, reply_labels, reply_last, reply_name, reply_row, reply_rows,
+    has_too_many_empty, name_in, parse_range, reply_label, reply_labels, reply_last, reply_name, reply_row, reply_rows,
     reply_text,
 )
 from node.engine.timeseries.labels cimport Label, Name, Pair, find_pair, is_same, label_name
@@ -175,8 +175,6 @@ cdef void _reply_entry(Request request, View view, Range* wanted) noexcept nogil
 cdef void _reply_samples(Request request, View view, Range* wanted) noexcept nogil:
     cdef Sample sample
     cdef Rows rows
-    if not can_decode(request, view.series):
-        return
     open_rows(&rows, view, wanted)
     while not request.is_cut and next_row(&rows) and not has_too_many_empty(request, wanted):
         sample = Sample(rows.time, rows.values[0])

@@ -9,9 +9,7 @@ from node.engine.replies cimport reply_map
 from node.engine.request cimport Key, Request
 from node.engine.timeseries.buckets cimport aggregator_name
 from node.engine.timeseries.chunks cimport Chunk
-from node.engine.timeseries.common cimport (
-    can_decode, existing_series, parse_range, reply_labels, reply_last, reply_name, reply_rows, reply_text,
-)
+from node.engine.timeseries.common cimport existing_series, parse_range, reply_labels, reply_last, reply_name, reply_rows, reply_text
 from node.engine.timeseries.labels cimport Name
 from node.engine.timeseries.ranges cimport Range, Reader, close_reader, has_next, open_reader
 from node.engine.timeseries.rules cimport source_of, target_of, view_of
@@ -141,7 +139,7 @@ cdef int info(Request request) noexcept nogil:
     if is_debug and (request.argc > 3 or not request.arg_is(2, b"debug")):
         return request.reply_syntax_error()
     cdef const Series* series = _read(request, True)
-    if series == NULL or not can_decode(request, series):
+    if series == NULL:
         return 0
     reply_map(request, INFO_FIELDS + is_debug * DEBUG_FIELDS, 2)
     _reply_field(request, b"+totalSamples\r\n", _count_retained(request, series, &first_time))

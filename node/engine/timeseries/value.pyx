@@ -17,7 +17,7 @@ from node.engine.core.memory cimport Progress, allocate, allocate_movable, defra
 from node.engine.core.records cimport big_value, is_big, key_bytes, key_of
 from node.engine.key_links cimport count_cross_slot_links
 from node.engine.timeseries.buckets cimport NO_TIME, begin_bucket
-from node.engine.timeseries.chunks cimport append_sample, chunk_memory, double_from, new_chunk, read_samples
+from node.engine.timeseries.chunks cimport append_sample, chunk_memory, double_from, fitted, new_chunk, read_samples
 from node.engine.timeseries.labels cimport add_label, defragment_label, drop_label, is_same, label_bytes, label_name, label_value
 
 cdef enum:
@@ -263,12 +263,6 @@ cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
     return True
 
 
-cdef Chunk* _fitted(Chunk* chunk) noexcept nogil:
-    """Releases the spare capacity of a chunk."""
-    chunk.capacity = (chunk.bits + 7) // 8
-    return <Chunk*> resized(chunk, chunk_memory(chunk))
-
-
 cdef void _remove_within(Series* series, size_t index, int64_t low, int64_t high) noexcept nogil:
     cdef size_t at, count = series.chunks[index].count, later_chunks = series.chunk_count - index - 1
     cdef Sample* samples = _decoded(series.chunks[index], 0)
@@ -279,7 +273,7 @@ cdef void _remove_within(Series* series, size_t index, int64_t low, int64_t high
         memmove(samples + first, samples + end, (count - end) * sizeof(Sample))
         _replace_chunk(series, index, samples, count - (end - first))
         for at in range(index, series.chunk_count - later_chunks):
-            series.chunks[at] = _fitted(series.chunks[at])
+            series.chunks[at] = fitted(series.chunks[at])
     free(samples)
 
 

@@ -17,7 +17,7 @@ from node.engine.request cimport NOT_REWRITTEN, Key, Request
 from node.engine.rewriting cimport rewrite_args, rewrite_double, rewrite_option, rewrite_text
 from node.engine.timeseries.buckets cimport Grid, aggregator_named
 from node.engine.timeseries.chunks cimport Sample
-from node.engine.timeseries.common cimport can_decode, existing_series, is_time, name_in, parse_span, reply_text
+from node.engine.timeseries.common cimport existing_series, is_time, name_in, parse_span, reply_text
 from node.engine.timeseries.labels cimport Name, is_same
 from node.engine.timeseries.ranges cimport Range
 from node.engine.timeseries.rules cimport (
@@ -493,8 +493,6 @@ cdef int del_(Request request) noexcept nogil:
     cdef Series* series
     cdef Key key
     if not parse_span(request, 2, &span) or leaves_to_main(request, 1) or (series := _find(request, &key, 1)) == NULL:
-        return 0
-    if not can_decode(request, series):
         return 0
     cdef int64_t oldest = oldest_time(series), low = max(span.low, oldest)
     cdef size_t removed = remove_samples(series, low, span.high)

@@ -50,7 +50,7 @@ VALUES = {
         ["TS.CREATE", "k", "ENCODING", "UNCOMPRESSED", "LABELS", "a", LONG[1], "b", "c"],
         ["TS.MADD", *flat(("k", time, time) for time in range(7000))],
     ],
-    "series with a long chunk": [["TS.ADD", "k", 1, 1, "CHUNK_SIZE", 1 << 20]],
+    "series with a long chunk": [["TS.ADD", "k", 1, 1, "CHUNK_SIZE", 1 << 20, "ENCODING", "UNCOMPRESSED"]],
     "bloom": [["BF.RESERVE", "k", 0.001, 3, "EXPANSION", 200], ["BF.MADD", "k", *MANY]],
     "cuckoo": [["CF.RESERVE", "k", 200_000], ["CF.INSERT", "k", "ITEMS", *MANY]],
     "count-min": [["CMS.INITBYDIM", "k", 100_000, 3], ["CMS.INCRBY", "k", "a", 1]],

@@ -89,3 +89,21 @@ def test_a_damaged_payload_is_refused_or_is_a_sound_series(client: Any, key: str
         client.call("TS.DEL", key, 100, 2**40)
         client.call("RESTORE", key, 0, client.call("DUMP", key), "REPLACE")
     assert taken > 20
+
+
+@pytest.mark.parametrize(("count", "chunks"), [(2, 1), (262_142, 1), (262_143, 2), (600_000, 3)])
+def test_a_large_compressed_chunk_is_loaded_in_parts(client: Any, count: int, chunks: int) -> None:
+    def length(number: int) -> bytes:
+        return b"\x80" + number.to_bytes(4, "big")
+
+    size = 1 << 20
+    client.call("TS.CREATE", "k", "CHUNK_SIZE", size)
+    head = client.call("DUMP", "k").rpartition(b"\x02" + length(size))[0]
+    fields = b"".join(b"\x02" + length(number) for number in (size, count, 2 * count + 4, *[0] * 7))
+    stream = b"\x05".ljust(size, b"\0")  # the step becomes 1, and then nothing changes
+    client.call("RESTORE", "k", 0, sealed(head + fields + b"\x05" + length(size) + stream + b"\0"), "REPLACE")
+    info = _without_sizes([], client.call("TS.INFO", "k"))
+    assert (info[b"chunkCount"], info[b"chunkSize"], info[b"lastTimestamp"]) == (chunks, size, count - 1)
+    client.call("TS.ADD", "k", count, 5)
+    assert client.call("TS.RANGE", "k", "-", "+", "AGGREGATION", "count", size) == [[0, b"%d" % (count + 1)]]
+    assert client.call("TS.RANGE", "k", count - 1, "+") == [[count - 1, b"0"], [count, b"5"]]
