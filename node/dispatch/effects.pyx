@@ -27,10 +27,11 @@ from node.dispatch.propagation cimport TO_ALL
 from node.engine.core.buffer cimport append, clear, close
 from node.engine.core.lazyfree cimport EVICTED, EXPIRED, may_wait
 from node.engine.core.records cimport HAS_LRU, lru_of, record_bytes, write_lru
-from node.engine.core.spliced cimport append_spliced, clear_spliced, lend_if_long
+from node.engine.core.spliced cimport Run, Spliced, append_run, append_spliced, clear_spliced, lend_if_long
 from node.engine.core.table cimport hash_of, record_at, set_lru_at
-from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED, MISSED, Removal, is_removal, name_of, next_removal
+from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED, MISSED, Removal, is_removal, next_removal
 from node.engine.keyspace.database cimport Keyspace
+from node.engine.keyspace.removals cimport clear_removals, reason_of, removed_name
 from node.engine.request cimport NOT_REWRITTEN, Located
 from node.registry.command cimport DENYOOM, MAY_REPLICATE, WRITE
 
@@ -97,7 +98,7 @@ cdef class Effects:
             add_count(&self.changes.total, call.change_count)
             call.change_count = 0
         if removals.size:
-            clear(removals)
+            clear_removals(removals)
         if self.changes.has_logged():
             with gil:
                 self.changes.clear()
@@ -176,25 +177,25 @@ cdef class Effects:
         """One HDEL is enough for a hash's last fields, because a replica removes the key with them too."""
         cdef const Removal* removal = <const Removal*> removals.start
         cdef const Removal* field = NULL
-        cdef Buffer* out
+        cdef Spliced* out
         cdef size_t fields = 0
         cdef bint is_replica = (<Keyspace> list_item(self._databases, 0)).policy.is_replica  # it evicts for itself
         while is_removal(removals, removal):
-            if removal.reason == FIELD:
+            if reason_of(removal) == FIELD:
                 field = field if fields else removal
                 fields += 1
-            elif removal.reason in (EXPIRED, FIELDS_EXPIRED) or (removal.reason == EVICTED and not is_replica):
-                out = &self.log.open(removal.db, TO_ALL, 1).copied
-                append_length(out, c"*", 2 + fields)
+            elif reason_of(removal) in (EXPIRED, FIELDS_EXPIRED) or (reason_of(removal) == EVICTED and not is_replica):
+                out = self.log.open(removal.db, TO_ALL, 1)
+                append_length(&out.copied, c"*", 2 + fields)
                 if fields:
-                    append_bulk(out, b"HDEL", 4)
-                elif may_wait(removal.reason):
-                    append_bulk(out, b"UNLINK", 6)
+                    append_bulk(&out.copied, b"HDEL", 4)
+                elif may_wait(reason_of(removal)):
+                    append_bulk(&out.copied, b"UNLINK", 6)
                 else:
-                    append_bulk(out, b"DEL", 3)
-                append_bulk(out, name_of(removal), removal.size)
+                    append_bulk(&out.copied, b"DEL", 3)
+                _append_name(out, removed_name(removal))
                 while fields:
-                    append_bulk(out, name_of(field), field.size)
+                    _append_name(out, removed_name(field))
                     field, fields = next_removal(field), fields - 1
                 self.log.close()
             removal = next_removal(removal)
@@ -225,23 +226,25 @@ cdef class Effects:
         cdef const Removal* removal = <const Removal*> removals.start
         cdef Change change
         cdef Part field
+        cdef Run name
         while is_removal(removals, removal):
-            change = Change(b"expired", name_of(removal), removal.size, removal.hashed, removal.db, c"x")
-            if removal.reason == EVICTED:
+            name = removed_name(removal)
+            change = Change(b"expired", name.start, name.size, removal.hashed, removal.db, c"x")
+            if reason_of(removal) == EVICTED:
                 change.event, change.kind = b"evicted", c"e"
-            elif removal.reason == FIELDS_EXPIRED:
+            elif reason_of(removal) == FIELDS_EXPIRED:
                 change.event, change.kind = b"hexpired", c"h"
-            elif removal.reason == EMPTIED:
+            elif reason_of(removal) == EMPTIED:
                 change.event, change.kind = b"del", c"g"
-            if removal.reason == MISSED:
+            if reason_of(removal) == MISSED:
                 change.event = b"keymiss"
                 ensure_node_lock()
                 self._notifications.publish(&change, NULL, 0)
-            elif removal.reason != FIELD:
+            elif reason_of(removal) != FIELD:
                 self._signal(&change, <const Part*> self._fields.start, self._fields.size // sizeof(Part), None)
                 clear(&self._fields)
             elif self.changes.records_parts:
-                field = Part(name_of(removal), removal.size, 0)
+                field = Part(name.start, name.size, 0)
                 append(&self._fields, &field, sizeof(field))
             removal = next_removal(removal)
 
@@ -360,12 +363,20 @@ cdef class Effects:
         return 0
 
 
+cdef inline void _append_name(Spliced* out, Run name) noexcept nogil:
+    append_length(&out.copied, c"$", name.size)
+    append_run(out, name.start, name.size, name.blob)
+    append(&out.copied, b"\r\n", 2)
+
+
 cdef int _mark_changes(Effects effects, Call call, const Buffer* removals) except -1 nogil:
     cdef const Removal* removal = <const Removal*> removals.start
     cdef int number
+    cdef Run name
     while removals.size and is_removal(removals, removal):
-        if removal.reason != FIELD and removal.reason != MISSED:
-            effects.mark((<Keyspace> list_item(effects._databases, removal.db)).slot_for(name_of(removal), removal.size))
+        if reason_of(removal) != FIELD and reason_of(removal) != MISSED:
+            name = removed_name(removal)
+            effects.mark((<Keyspace> list_item(effects._databases, removal.db)).slot_for(name.start, name.size))
         removal = next_removal(removal)
     for number in range(0 if call is None else call.change_count):
         effects.mark(_slot_of(effects._databases, &call.changes[number]))

@@ -169,15 +169,43 @@ def test_a_long_sort_key_or_group(node, call):
             assert str(call(*request.split())).startswith("OOM"), request
 
 
-def test_a_large_chunk_of_a_time_series(node, call):
+def test_a_time_series_with_a_large_chunk_size(node, call):
     call("TS.CREATE", "k", "CHUNK_SIZE", MB, "LABELS", "a", 1)
-    call("TS.ADD", "short", 1, 1, "CHUNK_SIZE", MB)
-    call("EVAL", "for i = 1, 1e5 do redis.call('TS.ADD', 'k', i, 1) end", 0)
+    call("TS.CREATE", "target")
+    call("TS.CREATERULE", "k", "target", "AGGREGATION", "var.p", 10**7)
+    call("EVAL", "for i = 1, 15e5 do redis.call('TS.ADD', 'k', i, 1e9) end", 0)
     with short_of_memory(node):
-        for request in ("RANGE k 1 2", "INFO k", "DEL k 1 2", "MRANGE 1 2 FILTER a=1 GROUPBY a REDUCE sum"):
-            assert str(call(*f"TS.{request}".split())).startswith("OOM"), request
-        assert call("TS.GET", "k")[0] == 100_000
-        assert call("TS.DEL", "short", 1, 2) == 1
+        assert call("TS.GET", "target", "LATEST") == [0, b"0"]
+        assert len(call("TS.RANGE", "k", 1, 2)) == 2
+        assert len(call("TS.MRANGE", 1, 2, "FILTER", "a=1", "GROUPBY", "a", "REDUCE", "sum")) == 1
+        call("TS.ALTER", "k", "CHUNK_SIZE", 4096)
+        assert call("TS.DEL", "k", 1, 2) == 2
+        assert call("TS.ADD", "k", 10**6, 1, "ON_DUPLICATE", "LAST") == 10**6
+        assert call("TS.INFO", "k")[1] == 1_499_998
+
+
+def test_a_long_number(node, call):
+    call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC", "other", "NUMERIC")
+    call("HSET", "k", "n", "1.5" + "0" * LONG, "other", 1)
+    with short_of_memory(node):
+        assert call("HDEL", "k", "other") == 1
+        assert call("FT.SEARCH", "i", "@n:[1.5 1.5]", *COUNT) == [1]
+
+
+@pytest.mark.parametrize("is_field", [False, True])
+def test_a_long_name_expires(ready_node, is_field):
+    options = ("--appendonly", "yes", "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0")
+    node = ready_node("--save", "", "--enable-debug-command", "yes", *options)
+    call, replica, name = node.connect().call, ready_node("--save", "").connect().call, "x" * LONG
+    replica("REPLICAOF", "127.0.0.1", node.port)
+    wait_until(lambda: b"master_link_status:up" in replica("INFO", "replication"))
+    call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    call(*(("HSETEX", "k", "PX", 1, "FIELDS", 2, name, 1, "f", 1) if is_field else ("SET", name, 1, "PX", 1)))
+    call("SET", "other", bytes(12 * MB))  # so that the backlog lets go of the name
+    wait_until(lambda: replica("DBSIZE") == 2)
+    with short_of_memory(node):
+        call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
+        wait_until(lambda: call("DBSIZE") == replica("DBSIZE") == 1)
 
 
 def test_a_high_count(node, call):

@@ -12,8 +12,9 @@ from libc.string cimport memcpy, memmove, memset
 from node.engine.core.bounds cimport bounded
 from node.engine.core.dictionaries cimport COMPRESSED, count_compressed
 from node.engine.core.memory cimport block_bytes, give_block, take_block
+from node.engine.core.references cimport release_references
 from node.engine.core.templates cimport SMALL_HASH, count_user
-from node.engine.core.values cimport release, shared
+from node.engine.core.values cimport shared
 
 
 cdef enum:
@@ -161,12 +162,7 @@ cdef void share_value(const char* record) noexcept nogil:
 
 cdef void free_record(char* record) noexcept nogil:
     """Frees a record and releases its big value, if any."""
-    if is_big(record):
-        release(big_value(record))
-    elif record[0] & (KIND | TYPE) == SMALL_HASH:
-        count_user(value_of(record), -1)
-    elif record[0] & (KIND | TYPE) == COMPRESSED:
-        count_compressed(value_of(record), value_bytes(record), -1)
+    release_references(record)
     give_block(record, record_bytes(record))
 
 

@@ -19,17 +19,20 @@ from node.base.parallel cimport add_count
 from node.engine.keyspace.changes cimport EMPTIED, FIELD, FIELDS_EXPIRED
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.field_expiry cimport put_expiry, take_expiry
+from node.engine.keyspace.removals cimport retire_record
 from node.engine.keyspace.snapshot cimport must_wait
 from node.engine.hashes.packed cimport (
     AS_HASHTABLE, HASHTABLE_BYTES_MAX, HASHTABLE_FIELDS_MAX, LAST_TRY, PLAIN_HEAD_BYTES, Draft, add_to_draft,
     begin_draft, choose_template, set_plain_head, write_shared,
 )
-from node.engine.hashes.value cimport BigHash, Field, find_field, hash_length, is_hash, new_hash, next_due, remove_field, set_field
+from node.engine.hashes.value cimport (
+    BigHash, Field, big_hash, find_field, hash_length, is_hash, new_hash, next_due, remove_field, set_field, take_field,
+)
 from node.engine.core.items cimport item_bytes
 from node.engine.hashes.short_strings cimport put_item
 from node.engine.core.templates cimport SMALL_HASH, Template
 from node.engine.core.numbers cimport write_integer
-from node.engine.core.records cimport VALUE
+from node.engine.core.records cimport VALUE, is_big
 from node.engine.core.table cimport preserve
 from node.engine.request cimport FOUND, MISSING, borrow_db, of_type
 
@@ -112,9 +115,12 @@ cdef bint _remove_expired(Request request, Key* key, int first_arg, size_t limit
 
 
 cdef void _remove_field(Keyspace db, Key* key, const char* name, size_t size) noexcept nogil:
-    db.changes.removed(db.index, name, size, 0, FIELD)
     add_count(&db.expired_fields_total, 1)
-    remove_field(key, name, size)
+    if is_big(key.record):
+        retire_record(db.changes, db.index, take_field(big_hash(key.record), name, size), 0, FIELD)
+    else:
+        db.changes.removed(db.index, name, size, 0, FIELD)
+        remove_field(key, name, size)
 
 
 cdef int _expire(Request request, Key* key, int arg, int64_t* hidden_ms) noexcept nogil:

@@ -112,6 +112,7 @@ cdef bint next_due(const char* record, int64_t now_ms, Field* field) noexcept no
 cdef bint set_field(
     Key* key, const Limits* limits, const char* name, size_t size, const char* text, size_t text_size, bint keeps_expiry
 ) noexcept nogil
+cdef char* take_field(BigHash* hash, const char* name, size_t size) noexcept nogil
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil
 cdef void set_field_expiry(Key* key, const char* name, size_t size, int64_t expire_at_ms) noexcept nogil
 cdef void make_big(Key* key) noexcept nogil

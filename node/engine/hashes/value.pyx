@@ -174,21 +174,23 @@ cdef bint _set_big(
     return False
 
 
+cdef char* take_field(BigHash* hash, const char* name, size_t size) noexcept nogil:
+    """Takes out a field's record, which is the caller's to free; NULL if it is missing."""
+    _unshare(hash, name, size, False)
+    cdef char* record = take(&hash.table, name, size, hash_of(name, size))
+    if record != NULL and record[0] & TIMED:
+        take_entry(&hash.expiring, record, <double> expiry_of(record))
+    return record
+
+
 cdef bint remove_field(Key* key, const char* name, size_t size) noexcept nogil:
     """Removes a field; False if it is missing. `name` may point into the hash."""
-    cdef uint64_t hashed
-    cdef uint64_t* entry
-    cdef BigHash* hash
     if not is_big(key.record):
         return remove_packed(key, name, size)
-    hash, hashed = big_hash(key.record), hash_of(name, size)
-    _unshare(hash, name, size, False)
-    entry = find(&hash.table, name, size, hashed)
-    if entry == NULL:
+    cdef char* record = take_field(big_hash(key.record), name, size)
+    if record == NULL:
         return False
-    if record_at(entry)[0] & TIMED:
-        take_entry(&hash.expiring, record_at(entry), <double> expiry_of(record_at(entry)))
-    free_record(take(&hash.table, name, size, hashed))
+    free_record(record)
     return True
 
 

@@ -8,8 +8,9 @@ its own in its request.
 from libc.string cimport memcpy
 
 from node.base.parallel cimport add_count
-from node.engine.core.buffer cimport clear as clear_buffer, close, reserve
+from node.engine.core.buffer cimport close, reserve
 from node.engine.core.table cimport hash_of
+from node.engine.keyspace.removals cimport clear_removals
 
 
 cdef class Changes:
@@ -29,6 +30,7 @@ cdef class Changes:
 
     def __dealloc__(self):
         for number in range(THREADS_MAX):
+            clear_removals(&self._removals[number])
             close(&self._removals[number])
 
     def __bool__(self):
@@ -48,7 +50,7 @@ cdef class Changes:
             self.removed(db, key, len(key), hash_of(key, len(key)), MISSED)
 
     cpdef clear(self):
-        clear_buffer(self.removals())
+        clear_removals(self.removals())
         self.rewritten = None
         if self.log:
             self.total += len(self.log)

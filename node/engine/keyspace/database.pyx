@@ -6,9 +6,10 @@ from node.engine.core.lazyfree cimport EXPIRED, because
 from node.engine.keyspace.field_expiry cimport take_expiry
 from node.engine.keyspace.key_counts cimport count_keys
 from node.engine.keyspace.key_expiry cimport DueSlots, KeyExpiries, drop_key_expiry
+from node.engine.keyspace.removals cimport retire_record
 from node.engine.keyspace.slots cimport table_at
 from node.engine.core.limits cimport limits_of
-from node.engine.core.records cimport KIND, TIMED, VALUE, expiry_of, free_record, key_bytes, key_of
+from node.engine.core.records cimport KIND, TIMED, VALUE, expiry_of, key_bytes, key_of
 from node.engine.core.table cimport Table, find, hash_of, record_at, take
 from node.engine.core.values cimport part_due_ms
 
@@ -57,9 +58,9 @@ cdef class Keyspace:
     cdef void remove_for(self, int reason, const char* record, int slot, uint64_t hashed) noexcept nogil:
         """Removes a key that is EXPIRED or EVICTED, and records that."""
         cdef int before = because(reason)
-        self.changes.removed(self.index, key_of(record), key_bytes(record), hashed, reason)
         self.unindex(record, slot, hashed)
-        free_record(take(table_at(self.slots, slot), key_of(record), key_bytes(record), hashed))
+        cdef char* taken = take(table_at(self.slots, slot), key_of(record), key_bytes(record), hashed)
+        retire_record(self.changes, self.index, taken, hashed, reason)
         because(before)
         count_keys(&self.count, -1)
 
