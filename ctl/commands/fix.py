@@ -45,7 +45,7 @@ from ctl.render.progress import progress
 @click.option(
     "--keep",
     type=click.Choice(["source", "target", "newer"]),
-    help="Which value of a duplicated key to keep: the source's, the owner's, or the one used last.",
+    help="Which value of a duplicated key to keep: the source's, the target's, or the one used last.",
 )
 @click.option(
     "--forget",

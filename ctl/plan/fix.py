@@ -456,7 +456,7 @@ class _Planner:
                     "foreign-keys",
                     f"key {collision.key!r} of slot {collision.slot} is on {self._holders(collision)}; both"
                     " copies stay unless they are identical",
-                    self._choice(collision.doubt),
+                    f"{self._choice(collision.doubt)}, where target is {owner.name}",
                     SlotSet([collision.slot]),
                 )
         return [self._settle(owner, sorted(slots), _FOREIGN_KEYS) for owner, slots in groups.items()]
@@ -555,7 +555,9 @@ class _Planner:
 
 
 def _kept(keep: Keep) -> str:
-    return {"source": "copy on the source node", "target": "copy on the owner"}.get(keep, "copy used last")
+    return {"source": "copy on the source node", "target": "copy on the target node"}.get(
+        keep, "copy used last"
+    )
 
 
 def _title(steps: Sequence[Step]) -> str:

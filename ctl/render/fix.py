@@ -11,7 +11,7 @@ from ctl.plan.repairs import AssignSlots, BumpEpoch
 from ctl.plan.step_titles import step_title
 from ctl.render.formatting import memory
 from ctl.render.json_output import Json, ranges
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, owners
 from ctl.text import count, name_of, one_line
 
 SHOWN_COLLISIONS = 20
@@ -45,9 +45,13 @@ def _print_collision(console: Console, collision: DuplicateKey, snapshot: Cluste
     name = name_of(collision.key)
     where = f"slot {collision.slot}" + (f", database {collision.db}," if collision.db else "")
     console.print(Text(f"key {name} of {where} is on {len(collision.copies)} nodes, {label}:"))
+    owned = {} if collision.same else owners(snapshot)
     for copy in collision.copies:
         member = snapshot.member(copy.node)
-        console.print(Text(f"     {member.name if member else copy.node[:8]}  {_copy(copy)}", style="dim"))
+        line = Text(f"     {member.name if member else copy.node[:8]}  {_copy(copy)}", style="dim")
+        if collision.slot in owned.get(copy.node, ()):  # a migrating owner still serves the keys that it has
+            line.append("; clients see this one", style="not dim")
+        console.print(line)
 
 
 def _copy(copy: KeyVersion) -> str:

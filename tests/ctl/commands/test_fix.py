@@ -180,6 +180,8 @@ def test_a_key_with_two_values_waits_for_a_decision(broken: Broken) -> None:
     text = broken.made("fix", "--dry-run", status=1)
     assert f"key {one} of slot {broken.slot} is on 2 nodes, two values:" in text
     assert "--keep source | target" in text
+    [seen] = [line for line in text.splitlines() if "clients see this one" in line]
+    assert f":{broken.owner.info()['tcp_port']} " in seen
     left = broken.made.json("fix", "--yes", status=1)
     assert [each["code"] for each in left["left"]] == ["open-slots"]
     assert (broken.owner.get(one), broken.count(broken.other)) == ("source", 3)

@@ -125,7 +125,7 @@ def test_a_key_with_two_values_keeps_its_slot_open_until_one_is_chosen(clusters:
     decided = diagnose(clusters, snapshot, two, wishes=FixOptions(keep="target"), a={7: 1}, b={7: 1})
     assert settled(decided) == [("b", "7", 1)]
     assert decided.change.risks == (
-        "1 key may have two values: the copy on the owner survives, the other is deleted.",
+        "1 key may have two values: the copy on the target node survives, the other is deleted.",
     )
 
 
