@@ -84,6 +84,7 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
 
     with transfer_progress(quiet=as_json) as on_progress:
         report = run(lambda: verify(on_progress), ends=ENDS)
+    report.unread += report.evicted
     say(json_output.text(report_document(report)) if as_json else "\n".join(report_lines(report)))
     if report.undecided and not as_json:
         option = "a longer --pause" if job.pause_s else "--pause 1"

@@ -72,7 +72,8 @@ class VerifyReport:
     `undecided` are the keys that changed during every attempt to compare them. `tolerated` counts the values
     that differ only in an inexact part, by the name of that part. `unread` says which parts of a file
     could not be read. `unlisted` says which definitions a server does not list; that is no failure.
-    `losses` are the flushes and restarts during the comparison.
+    `losses` are the flushes and restarts during the comparison. `evicted` says which keys its reads may
+    have cost either side.
     """
 
     keys: int = 0
@@ -85,6 +86,7 @@ class VerifyReport:
     unread: list[str] = field(default_factory=list)
     unlisted: str = ""
     losses: list[str] = field(default_factory=list)
+    evicted: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property

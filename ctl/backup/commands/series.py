@@ -18,6 +18,7 @@ from ctl.commands.common import ENDS, run
 from ctl.commands.report_files import write_pages
 from ctl.errors import EXIT_FAILED, CtlError, UsageError
 from ctl.pin import OtherClusterError
+from ctl.plan.read_room import EVICTED
 from ctl.render.console import say, stdout
 from ctl.snapshot import pinned
 from ctl.text import json_text, span
@@ -29,8 +30,8 @@ def require_exact(manifest: Manifest, *, as_json: bool) -> None:
         return
     if as_json:
         click.get_current_context().exit(EXIT_FAILED)
-    is_unelected = any(note.startswith(UNELECTED) for note in manifest.notes)
-    risk = "lack confirmed writes" if is_unelected else "hold part of a transaction across shards"
+    lacks_writes = any(note.startswith(UNELECTED) or note.endswith(EVICTED) for note in manifest.notes)
+    risk = "lack confirmed writes" if lacks_writes else "hold part of a transaction across shards"
     raise CtlError(
         f"the backup may {risk}",
         "It is kept, and can be restored. Its notes say why; take another once that is over.",

@@ -47,6 +47,7 @@ from ctl.backup.plan.backup import (
 )
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.flushes import read_info
 from ctl.execute.gather import gather, reply_text
 from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
@@ -59,6 +60,7 @@ from ctl.inspection import user_digest
 from ctl.plan.clocks import offset_from_ctl_ms
 from ctl.plan.engines import replica_version
 from ctl.plan.failover import COPY_AGAIN
+from ctl.plan.read_room import Evictions, room_bytes
 from ctl.plan.steps import Event, Note
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from ctl.text import count, listed, span
@@ -188,6 +190,8 @@ async def _take(
         meter = TransferMeter(on_progress, "waiting for snapshots")
         async with AsyncExitStack() as stack:
             takers, cut_notes, is_inexact = await _cut(fleet, before, sources, ask.timeout_s, stack)
+            evicted = await _evicted(fleet, sources)
+            source_notes += [*evicted, *(risk for each in sources for risk in each.risks)]
             cuts = [taker.cut_at for taker in takers]
             meter.title = count(len(takers), "shard")
             await concurrently(partial(taker.take, temporary, meter) for taker in takers)
@@ -212,10 +216,20 @@ async def _take(
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,
             format=format_of(shards),
-            is_inexact=is_inexact or bool(waiting),
+            is_inexact=is_inexact or bool(waiting or evicted),
         )
         await trio.to_thread.run_sync(commit, manifest)
         return manifest
+
+
+async def _evicted(fleet: Fleet, sources: tuple[ShardSource, ...]) -> list[str]:
+    """Notes on keys that were lost before the snapshots began."""
+    notes = []
+    for source in sources:
+        if (view := source.giver.view) and room_bytes(source.address, view.info):
+            losses = Evictions(source.address, view.info, await read_info(fleet, source.address)).losses
+            notes += [f"The backup lacks {what}. {why}" for what, why in losses.items()]
+    return notes
 
 
 async def take_shard(fleet: Fleet, source: ShardSource, path: Path, timeout_s: float) -> ShardFile:

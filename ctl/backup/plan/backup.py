@@ -19,6 +19,7 @@ from typing import Any, TypeAlias
 
 from ctl.errors import CtlError
 from ctl.plan.findings.streams import has_skipped
+from ctl.plan.read_room import backlog_risks
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import slots_named
@@ -109,7 +110,8 @@ class Manifest:
     `cluster` identifies the cluster: a digest of its primaries' ids. Times are Unix milliseconds.
     `users` has a digest of each ACL user's rules, by name: a backup contains no users, but lists them.
     `nodes` are the ids of all members. `number` is the backup's sequence number in a series, and 0 outside
-    of one. `is_inexact`: the nodes failed to hold back transactions across shards, or one was `unelected`.
+    of one. `is_inexact`: the nodes failed to hold back transactions across shards, or one was `unelected`,
+    or may have evicted keys for the backup.
 
     Older versions ignore unknown fields in the manifest, but not in a `ShardFile`.
     """
@@ -151,6 +153,10 @@ class ShardSource:
     def address(self) -> Address:
         assert self.giver.address is not None, "a giver answers"
         return self.giver.address
+
+    @property
+    def risks(self) -> list[str]:
+        return backlog_risks(self.address, self.giver.view.info) if self.giver.view else []
 
 
 @dataclass(frozen=True, slots=True)

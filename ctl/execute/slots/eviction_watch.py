@@ -120,6 +120,11 @@ class EvictionWatch:
         if shortage := capacity.shortage(sum(_needed_bytes(each, capacity, limits) for each in commands)):
             raise CtlError(shortage + ", so it may now evict keys" * is_over, REMEDY)
 
+    async def check_anew(self, node: Address) -> None:
+        """Raises CtlError if the node is above its limit, even one that it has got since the first look."""
+        self._never_evict.discard(node)
+        await self.check(node, ())
+
     async def portion(self, node: Address, commands: Sequence[Arguments]) -> int:
         """How many of the first commands leave ample room. Raises CtlError if not even one fits."""
         if (capacity := await self._capacity_of(node)) is None or _surely_fit(commands, capacity):
@@ -188,10 +193,11 @@ class EvictionWatch:
         assert isinstance(reply, bytes), reply
         info = parse_info(reply.decode(errors="replace"))
         capacity, total = Capacity.of(node, info), int(info.get("evicted_keys", 0))
+        evicted = total - self._evicted.setdefault(node, total)
         if not capacity.evicts:
             self._never_evict.add(node)
             return None
-        if (evicted := total - self._evicted.setdefault(node, total)) > 0:
+        if evicted > 0:
             raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
         return replace(capacity, used_bytes=capacity.used_bytes + int(info.get("mem_indexes_deferred", 0)))
 

@@ -64,6 +64,7 @@ from ctl.importing.execute.users import copy_users, remove_deleted_users
 from ctl.importing.execute.verifier import SyncVerifier
 from ctl.importing.plan import RESUME, History, Leftovers
 from ctl.plan.findings.imports import EXPIRY_ON
+from ctl.plan.read_room import Evictions
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
 from ctl.sources.execute.pauses import without_transactions
@@ -96,7 +97,7 @@ class LiveImport:
     uninterruptible: trio.CancelScope = field(default_factory=trio.CancelScope)
     writes: SourceWrites | None = None
     first_histories: list[History] = field(default_factory=list)
-    evictions: dict[str, tuple[int, int]] = field(default_factory=dict)  # see `LiveSource`
+    evictions: dict[str, Evictions] = field(default_factory=dict)  # see `LiveSource`
     journal: ImportJournal | None = None
     created_users: dict[str, list[str]] = field(default_factory=dict)  # as in the journal
     has_copied: bool = False
@@ -118,7 +119,7 @@ class LiveImport:
                 await self._update_users()
         outcome.took_ms = round((trio.current_time() - started) * 1000)
         outcome.notes[:0] = [*self._last_notes(), *outcome.lasting_notes]
-        if evicted := sum(last - first for first, last in self.evictions.values()):
+        if evicted := sum(each.key_count for each in self.evictions.values()):
             outcome.notes.append(f"The source evicted {count(evicted, 'key')} during the import.")
         return outcome
 
@@ -508,6 +509,13 @@ class SyncSession:
         """Raises ResyncError if slots have moved, a clock was set, or the cluster has failed over."""
         await concurrently([self._look_at_source, self._look_at_target])
 
+    async def _require_no_evictions(self) -> None:
+        """The last check, after the last write. A comparison misses keys that both sides have lost, and
+        those that the cluster will evict once import mode ends. Raises CtlError.
+        """
+        await self._target.require_room()
+        self._source.require_no_evictions()
+
     async def _look_at_source(self) -> None:
 
         async def look() -> Clocks:
@@ -574,6 +582,7 @@ class SyncSession:
                         await concurrently(partial(require, each) for each in self.origin.replicas)
                         await self._catch_up()  # they may have done so just now
                     await concurrently(follower.finish for follower in self._followers)
+                    await self._require_no_evictions()
                     self._job.origin, self._job.is_stopped = self.origin, True
             raise
 
@@ -620,6 +629,7 @@ class SyncSession:
                 await self._reach(await writes.offsets())  # another client may have ended the pause
                 await self._require_unchanged()
                 self._verifier.require_no_flush()
+                await self._require_no_evictions()
             await trio.lowlevel.checkpoint()
         except BaseException as error:
             await writes.take_back()

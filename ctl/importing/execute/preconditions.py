@@ -26,6 +26,7 @@ from ctl.importing.execute.notifications import check_notifications
 from ctl.importing.execute.optional_types import count_rare
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
+from ctl.importing.execute.source_room import eviction_risks
 from ctl.importing.execute.target import refusing_transactions
 from ctl.importing.execute.users import source_users
 from ctl.importing.plan import plan_import
@@ -120,6 +121,7 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
             await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
         clocks = await read_clocks(source, origin.nodes, fleet, primaries)
         risks += clocks.notes(origin.nodes)
+        risks += await eviction_risks(source, order, origin.nodes)
     return replace(plan, risks=(*plan.risks, *risks))
 
 

@@ -33,6 +33,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.definitions import means_none
 from ctl.execute.dump_batches import within_room
 from ctl.execute.fleet import Credentials, Fleet, concurrently
+from ctl.execute.flushes import read_info
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.losses import PossibleLoss, noting_losses
@@ -50,6 +51,7 @@ from ctl.importing.plan import Leftovers, Mode
 from ctl.pin import Answer, Pin, server_ids
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.loss_signs import is_stale
+from ctl.plan.read_room import Evictions, room_bytes
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
@@ -274,14 +276,19 @@ async def read_servers(
     async def one(shard: int, node: Address) -> None:
         shift, owned = clocks.shift(shard), owned_by(origin, node)
         if order.scans:
-            await copy_by_scan(
+            evictions = await copy_by_scan(
                 fleet, node, loader, functions, order, databases, meter, shift=shift, owned=owned
             )
+            loader.outcome.skipped |= evictions.losses
             return
+        before = await read_info(fleet, node)
         with link_errors(node, ""):
             link = await open_link(fleet, node, timeout_s=order.timeout_s, version=SHOAL_AS_REPLICA)
             try:
                 await link.begin()
+                if room_bytes(node, before):  # the snapshot has the keys that are evicted from now on
+                    after = await read_info(fleet, node)
+                    loader.outcome.skipped |= Evictions(node, before, after).losses
                 reading = RdbFeeder(loader, functions, databases)
                 reading.cutter = ShiftingCutter(shift)
                 await reading.feed(_metered(link.snapshot(), meter), owned)
@@ -363,7 +370,7 @@ async def copy_by_scan(
     *,
     shift: Shift,
     owned: OwnedKeyFilter | None,
-) -> None:
+) -> Evictions:
     """Copies the functions, and exactly once each key that exists throughout the scan."""
 
     async def copy_database(db: int, goal: int) -> None:
@@ -396,11 +403,13 @@ async def copy_by_scan(
                 loader.outcome.others[db, "key"] += keys
         if databases.goal(0) == 0:
             await _report_indexes(fleet, node, loader, order)
-        after = parse_info(_bulk(await fleet.call(node, "INFO", "stats")).decode(errors="replace"))
-        if (evicted := int(after.get("evicted_keys", 0)) - int(info.get("evicted_keys", 0))) > 0:
+        after = parse_info(_bulk(await fleet.call(node, "INFO")).decode(errors="replace"))
+        evictions = Evictions(node, info, after)
+        if (evicted := evictions.key_count) > 0:
             loader.outcome.notes.append(
                 f"{node} evicted {count(evicted, 'key')} during the scan, which may not have been copied."
             )
+        return evictions
 
 
 async def _report_indexes(fleet: Fleet, node: Address, loader: KeyLoader, order: ImportOptions) -> None:

@@ -23,6 +23,7 @@ from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
 from ctl.importing.plan import History, lost_data, possible_loss
 from ctl.plan.loss_signs import FLUSHES, calls_in, counters_in, is_stale
+from ctl.plan.read_room import Evictions
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_cluster_nodes, parse_info
 from ctl.sources.plan.origin import DataSource
 from ctl.text import count
@@ -43,7 +44,7 @@ class LiveSource:
         self.is_patient = True
         self._order = order
         self.on_notice = on_notice
-        self.evictions: dict[str, tuple[int, int]] = {}  # the first and the last count, by run ID
+        self.evictions: dict[str, Evictions] = {}  # since the first look, by run ID
         self._running: set[str] = set()
         self._streams: set[str] = set()  # the replication IDs that the primaries have had
         self._migrates: dict[Address, int] = {}
@@ -92,6 +93,12 @@ class LiveSource:
         if calls > self._migrates.get(node, calls):
             raise ResyncError(f"the source has changed: {node} has moved keys with MIGRATE")
         self._migrates[node] = calls
+
+    def require_no_evictions(self) -> None:
+        """Raises CtlError if, up to the last look, the source may have evicted keys for the import."""
+        for evictions in self.evictions.values():
+            for what, why in evictions.losses.items():
+                raise CtlError(f"both sides lack {what}", why)
 
     async def loss_since(self, before: Sequence[History]) -> str | None:
         """How the source has evidently lost data since `before`. Raises UnreachableError."""
@@ -163,8 +170,9 @@ class LiveSource:
         else:
             self._require_no_migrate(node, info)
             self._streams.add(info.get("master_replid", ""))
-        run_id, evicted = info.get("run_id", ""), int(info.get("evicted_keys", 0))
-        self.evictions[run_id] = min((evicted, *self.evictions.get(run_id, ()))), evicted
+        run_id, anew = info.get("run_id", ""), Evictions(node, info, info)
+        evictions = self.evictions.get(run_id, anew)._replace(after=info)
+        self.evictions[run_id] = anew if evictions.key_count < 0 else evictions
         counts, line = keys_by_database(info).items(), self.origin.line_of(node)
         return History(
             str(node),

@@ -139,6 +139,11 @@ class LiveTarget(SlotRouter):
             await watch.aclose()
         return await self.marks.end_mode(self.fleet.credentials, self._turned_on)
 
+    async def require_room(self) -> None:
+        """Raises CtlError if a primary has evicted keys or is about to, by its present settings."""
+        if self._watch is not None:
+            await concurrently(partial(self._watch.check_anew, node) for node in self.primaries)
+
     async def ping(self) -> None:
         """Uses all connections. Raises ResyncError if a primary has restarted, was flushed, or expires
         keys again.

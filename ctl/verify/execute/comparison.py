@@ -27,7 +27,8 @@ from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError
 from ctl.execute.dump_batches import BATCH_BYTES
 from ctl.execute.lock import KEY as LOCK_KEY
-from ctl.snapshot import keys_by_database
+from ctl.plan.read_room import Evictions
+from ctl.snapshot import Address, keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import (
@@ -118,6 +119,7 @@ class Comparison:
     async def run(
         self, on_progress: Callable[[TransferProgress], None], title: str = "verifying"
     ) -> VerifyReport:
+        before = await self._foreign_infos()
         await self._scan(
             self.source, self.selection.target_db, self._on_source_keys, TransferMeter(on_progress, title)
         )
@@ -129,7 +131,14 @@ class Comparison:
         if self.is_whole:
             await self.compare_indexes(partial(read_documents, self.source))
         self.report.undecided += self._undecided.values()
+        for node, info in (await self._foreign_infos()).items():
+            self.report.evicted += map(": ".join, Evictions(node, before.get(node, {}), info).losses.items())
         return self.report
+
+    async def _foreign_infos(self) -> dict[Address, Mapping[str, str]]:
+        """Shoal evicts nothing for a reader."""
+        sides = [await side.infos() for side in (self.source, self.copy) if not side.is_shoal]
+        return {node: info for infos in sides for node, info in infos.items()}
 
     async def require_access(self) -> None:
         """Reads the TTLs of a few keys, so that a missing permission shows at once."""

@@ -1,13 +1,15 @@
-"""Reading a nearly full Redis must not make it evict."""
+"""Reading a nearly full Redis must not make it evict unnoticed."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from ctl.execute.replication_link import open_link
 from programs import program
 from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
@@ -35,13 +37,6 @@ def test_a_scan_and_a_comparison_evict_nothing(ctl: Any, create: Create, full: S
     assert full.call("DBSIZE") == send(port, "DBSIZE") == 100
 
 
-def test_a_scan_reports_evictions_for_a_value_above_the_room(ctl: Any, create: Create, full: Server) -> None:
-    send(create(1, 0), "FLUSHALL")
-    full.call("CONFIG", "SET", "rdbcompression", "no")
-    full.call("SETRANGE", "large", 2_000_000, "x")
-    assert "during the scan" in " ".join(ctl("import", full.address, "--scan", "--yes").split())
-
-
 def test_a_comparison_evicts_no_extra_key_of_the_copy(ctl: Any, full: Server) -> None:
     full.call("FLUSHALL")
     for number in range(10):
@@ -49,3 +44,86 @@ def test_a_comparison_evicts_no_extra_key_of_the_copy(ctl: Any, full: Server) ->
     with Node() as source:
         assert "10 extra" in ctl("verify", source.address, "--addr", full.address, status=1)
     assert full.call("DBSIZE") == 10
+
+
+@pytest.fixture
+def run(ctl: Any, create: Create, full: Server, tmp_path: Path) -> Callable[..., str]:
+    """Runs a verb from `full` to an empty cluster."""
+    send(create(1, 0), "FLUSHALL")
+    full.call("CONFIG", "SET", "repl-diskless-sync-delay", 0, "notify-keyspace-events", "EA")
+
+    def run(verb: str, *options: str, status: int = 0) -> str:
+        return " ".join(
+            ctl(verb, full.address, *options, status=status, XDG_STATE_HOME=str(tmp_path)).split()
+        )
+
+    return run
+
+
+def add_large_value(node: Server) -> None:
+    """It leaves less room than it takes."""
+    node.call("CONFIG", "SET", "rdbcompression", "no", "maxmemory", 0)
+    node.call("SETRANGE", "large", 8_000_000, "x")
+    node.call("CONFIG", "SET", "maxmemory", send(node.port, "INFO")["used_memory"] + (3 << 20))
+
+
+def test_a_dry_run_does_not_read_a_value_above_the_room(run: Callable[..., str], full: Server) -> None:
+    add_large_value(full)
+    assert "may evict keys for a DUMP of 'large'" in run("import", "--scan", "--dry-run", status=1)
+    assert "evict" not in run("import", "--scan", "--dry-run", "--exclude", "large")
+    assert full.call("DBSIZE") == 101
+
+
+@pytest.mark.parametrize("options", ["--scan", "--cutover", "--scan --cutover"])
+def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Server, options: str) -> None:
+    add_large_value(full)
+    said = run("import", *options.split(), "--yes", status=1)
+    assert "a DUMP of 'large'" in said
+    assert "evicted meanwhile" in said
+    assert full.call("DEL", "absent") == 0  # it accepts writes
+
+
+def test_a_comparison_reports_its_evictions(run: Callable[..., str], full: Server) -> None:
+    add_large_value(full)
+    assert "evict" not in run("import", "--yes")
+    assert "evicted meanwhile" in run("verify", "--ignore-extra", status=1)
+
+
+def test_a_full_cache_is_imported_although_it_evicts(run: Callable[..., str], full: Server) -> None:
+    add_large_value(full)
+    full.call("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+    for number in range(100):
+        full.call("SET", f"new{number}", os.urandom(100_000), "EX", 86_400)
+    said = run("import", "--scan", "--yes")
+    assert "during the scan" in said
+    assert "may evict" not in said
+
+
+def test_plans_warn_of_buffers(ctl: Any, run: Callable[..., str], full: Server, tmp_path: Path) -> None:
+    full.call("CONFIG", "SET", "repl-backlog-size", "10mb")
+    assert "unread notifications" in run("import", "--scan", "--live", "--dry-run")
+    assert "repl-backlog-size" in ctl("backup", str(tmp_path / "b"), "--addr", full.address, "--dry-run")
+    assert "repl-backlog-size" in run("import", "--dry-run")
+
+
+@pytest.mark.parametrize("module", ["backup.execute.take", "importing.execute.run"])
+def test_evictions_before_a_snapshot_are_a_failure(
+    ctl: Any,
+    run: Callable[..., str],
+    full: Server,
+    module: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def after_writes(*arguments: Any, **options: Any) -> Any:
+        link = await open_link(*arguments, **options)
+        for _ in range(100):  # they fill only the backlog
+            full.call("SET", "same", bytes(60_000))
+        return link
+
+    full.call("CONFIG", "SET", "repl-backlog-size", "10mb")
+    monkeypatch.setattr(f"ctl.{module}.open_link", after_writes)
+    if module.startswith("backup"):
+        assert "evicted" in ctl("backup", str(tmp_path / "b"), "--addr", full.address, status=1)
+    else:
+        assert "evicted meanwhile" in run("import", "--yes", status=1)

@@ -439,3 +439,26 @@ def test_a_nearly_full_source_evicts_nothing_for_stale_keys_and_its_evictions_ar
             run(source, "CONFIG SET maxmemory 16mb")
             job.catch_up(source)
             assert "The source evicted" in str(job.stop())
+
+
+@pytest.mark.parametrize("mode", ["--live", "--cutover"])
+def test_the_last_check_finds_a_cluster_above_a_new_limit(
+    mode: str, source: Side, ctl: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    follow = live.SyncSession._follow_until_stopped
+
+    def overfill() -> None:
+        run(cache, "CONFIG SET maxmemory 10mb maxmemory-policy allkeys-lru")
+        run(source, f"SETBIT long {100 << 20} 1")
+
+    async def stopped(*arguments: Any) -> None:
+        os.kill(os.getpid(), signal.SIGINT)
+        await follow(*arguments)
+
+    after_the_copy(monkeypatch, overfill)
+    monkeypatch.setattr(live.SyncSession, "_follow_until_stopped", stopped)
+    with started(testing.Cluster(shards=1, replicas=0)) as cache:
+        options = ("--addr", cache.address, mode, "--yes")
+        said = ctl("import", source.address, *options, status=1, XDG_STATE_HOME=str(tmp_path))
+    assert "about to evict" in " ".join(said.split())
+    run(source, "SET open 1")

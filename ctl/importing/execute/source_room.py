@@ -1,0 +1,67 @@
+"""Foresees what an import could make its source evict keys for. It reads no value."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import partial
+
+import trio
+
+from ctl.errors import CtlError
+from ctl.execute.dump_batches import exact_usages
+from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.flushes import read_info
+from ctl.execute.scan import Scan
+from ctl.importing.execute.run import SCAN_KEYS, ImportOptions
+from ctl.plan.read_room import backlog_risks, notification_risks, read_risks, room_bytes
+from ctl.snapshot import Address
+from ctl.sources.plan.origin import databases_to_scan
+from ctl.text import name_of
+from node.resp.client import LinkError, ReplyError
+
+MEASURE_S = 5.0
+_LEAVE_OUT = "leave such keys out with --exclude."
+
+
+async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Address]) -> list[str]:
+    risks: list[str] = []
+
+    async def one(node: Address) -> None:
+        info = await read_info(fleet, node)
+        if not order.scans:
+            risks.extend(backlog_risks(node, info))
+        elif order.follows:
+            risks.extend(notification_risks(node, info))
+        free_bytes = room_bytes(node, info)
+        if order.mode != "copy" and free_bytes and free_bytes < int(info.get("used_memory", 0)):
+            size_bytes, key = await _largest_value(fleet, order, node, info)
+            risks.extend(read_risks(node, info, f"a DUMP of {name_of(key)!r}", size_bytes, _LEAVE_OUT))
+
+    await concurrently(partial(one, node) for node in nodes)
+    return sorted(risks)
+
+
+def require_harmless_dry_run(order: ImportOptions, risks: Iterable[str]) -> None:
+    """Raises CtlError if it would read a value above the room. Nobody has confirmed its plan."""
+    for risk in risks:
+        if risk.endswith(_LEAVE_OUT) and order.scans and not order.into.ignore_maxmemory:
+            raise CtlError("the dry run has read no value", f"{risk} --ignore-maxmemory reads it anyway.")
+
+
+async def _largest_value(
+    fleet: Fleet, order: ImportOptions, node: Address, info: Mapping[str, str]
+) -> tuple[int, bytes]:
+    """Its size and its key, among the selected keys that the node measures within `MEASURE_S`."""
+    largest, deadline = (0, b""), trio.current_time() + MEASURE_S
+    with suppress(LinkError, ReplyError):
+        for db in databases_to_scan(info):
+            if order.selection.target_db(db) is None:
+                continue
+            async for page in Scan(partial(fleet.call, node, db=db), SCAN_KEYS):
+                if keys := [*filter(order.selection.matches, page)]:
+                    sizes = zip(await fleet.pipeline(node, exact_usages(keys), db=db), keys, strict=True)
+                    largest = max([largest, *((size, key) for size, key in sizes if isinstance(size, int))])
+                if trio.current_time() > deadline:
+                    return largest
+    return largest

@@ -1,0 +1,78 @@
+"""Whether reading a server costs it keys.
+
+Redis and Valkey count unread replies, notifications and the replication backlog towards maxmemory. No counter
+says what a key was evicted for. A full cache evicts for its own clients, and so does one that they have
+filled meanwhile. Any other eviction counts as a loss.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from ctl.plan.capacity import NEARLY_FULL, Capacity
+from ctl.plan.sizes import size
+from ctl.snapshot import Address
+from ctl.text import count
+
+NOTIFICATION_BYTES = 32 << 20  # the default output limit of a subscriber
+EVICTED = "It had room before, so ctl's reading may be the cause. Raise maxmemory there."
+_FULL_WITHIN_BYTES = 256 << 10
+
+
+def room_bytes(node: Address, info: Mapping[str, str]) -> int | None:
+    """What a reader may take. None if the node evicts nothing for it, or evicts anyway."""
+    capacity = Capacity.of(node, info)
+    if not capacity.evicts or capacity.is_shoal or info.get("role") == "slave":
+        return None
+    free_bytes = capacity.limit_bytes - capacity.used_bytes
+    hovers = int(info.get("evicted_keys", 0)) and capacity.used_bytes >= NEARLY_FULL * capacity.limit_bytes
+    return None if hovers or free_bytes < _FULL_WITHIN_BYTES else free_bytes
+
+
+def read_risks(node: Address, info: Mapping[str, str], what: str, size_bytes: int, remedy: str) -> list[str]:
+    """A warning if `what` exceeds the node's room."""
+    if (free_bytes := room_bytes(node, info)) is None or size_bytes <= free_bytes:
+        return []
+    return [
+        f"{node} may evict keys for {what} (up to {size(size_bytes)}), since it has only {size(free_bytes)} "
+        f"free. Raise maxmemory there, or {remedy}"
+    ]
+
+
+def backlog_risks(node: Address, info: Mapping[str, str]) -> list[str]:
+    size_bytes = int(info.get("repl_backlog_size", 0)) if info.get("repl_backlog_active") == "0" else 0
+    return read_risks(node, info, "the backlog that a sync starts", size_bytes, "lower repl-backlog-size.")
+
+
+def notification_risks(node: Address, info: Mapping[str, str]) -> list[str]:
+    return read_risks(node, info, "unread notifications", NOTIFICATION_BYTES, "import while writes are few.")
+
+
+class Evictions(NamedTuple):
+    """Those between two replies to INFO."""
+
+    node: Address
+    before: Mapping[str, str]
+    after: Mapping[str, str]
+
+    @property
+    def key_count(self) -> int:
+        """Negative after a reset of the statistics."""
+        return self._growth("evicted_keys")
+
+    @property
+    def losses(self) -> dict[str, str]:
+        """What was lost and why; empty if the node's own clients explain the evictions."""
+        if self.key_count <= 0 or (had_bytes := room_bytes(self.node, self.before)) is None:
+            return {}
+        now = Capacity.of(self.node, self.after)
+        has_bytes = now.limit_bytes - now.used_bytes
+        if self.before.get("repl_backlog_active") == "0":
+            has_bytes += self._growth("mem_replication_backlog")
+        if now.evicts and has_bytes < min(had_bytes / 2, (1 - NEARLY_FULL) * now.limit_bytes):
+            return {}
+        return {f"up to {count(self.key_count, 'key')} that {self.node} evicted meanwhile": EVICTED}
+
+    def _growth(self, name: str) -> int:
+        return int(self.after.get(name, 0)) - int(self.before.get(name, 0))
