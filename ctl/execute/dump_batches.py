@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from ctl.plan.capacity import Capacity
+from ctl.plan.capacity import Capacity, exempts_buffers
 from ctl.snapshot import Address, keys_by_database, parse_info
 from node.resp.client import Client, Reply
 
@@ -32,13 +32,16 @@ class ReplyRoom(NamedTuple):
         return batches
 
 
-def reply_room(infos: Iterable[tuple[Address, Mapping[str, str]]]) -> ReplyRoom | None:
-    """What suits all these nodes; None if none would evict even for a copy of all its data."""
+def reply_room(reads: Iterable[tuple[Address, Mapping[str, str], int]]) -> ReplyRoom | None:
+    """What suits all these nodes; None if none would evict even for a copy of all its data.
+
+    Each comes with its INFO and the database that is read, which may hold all of its data.
+    """
     rooms, means = [], []
-    for node, info in infos:
-        capacity, key_count = Capacity.of(node, info), sum(keys_by_database(info).values())
+    for node, info, db in reads:
+        capacity, key_count = Capacity.of(node, info), keys_by_database(info).get(db)
         room_bytes = (capacity.limit_bytes - capacity.used_bytes) // _ROOM_SHARE
-        if capacity.evicts and not capacity.is_shoal and key_count and room_bytes < capacity.used_bytes:
+        if capacity.evicts and not exempts_buffers(info) and key_count and room_bytes < capacity.used_bytes:
             rooms.append(min(max(room_bytes, _BATCH_BYTES_MIN), BATCH_BYTES))
             means.append(capacity.used_bytes // key_count)
     return ReplyRoom(min(rooms), 2 * max(means)) if rooms else None
@@ -50,12 +53,12 @@ def exact_usages(keys: Iterable[bytes]) -> list[tuple[str | bytes | int, ...]]:
 
 
 async def within_room(
-    node: Address, client: Client, keys: Sequence[bytes], timeout_s: float
+    node: Address, client: Client, db: int, keys: Sequence[bytes], timeout_s: float
 ) -> list[list[bytes]]:
     """One batch, unless the node may evict for it. Raises LinkError."""
     if len(keys) > 1:
         [text] = await client.pipeline([("INFO",)], timeout_s=timeout_s)
         info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
-        if room := reply_room([(node, info)]):
+        if room := reply_room([(node, info, db)]):
             return room.split(keys, await client.pipeline(exact_usages(keys), timeout_s=timeout_s))
     return [[*keys]]

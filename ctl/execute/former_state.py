@@ -25,7 +25,7 @@ from ctl.execute.settings import readable_settings
 from ctl.execute.steady_time import steady_ms
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
 from ctl.inspection import PAUSE_USER
-from ctl.plan.capacity import Capacity
+from ctl.plan.capacity import NEARLY_FULL, Capacity
 from ctl.plan.clocks import TOLERANCE_MS
 from ctl.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
 from ctl.plan.rolling import FormerSettings, FormerUsers
@@ -164,7 +164,7 @@ async def require_latest_file(
     """Raises MissingDataError if the node has lost the marker that it got before its restart."""
     is_valid = former.marker and _time_ms(view.info) - _time_ms(former.info) < VALID_MS
     found = await has_marker(fleet, view.address, former.marker, timeout_s) if is_valid else None
-    if found is None:
+    if found is None or (not found and _may_have_evicted(view, former.info)):
         return [
             f"{view.address} may have loaded an older data file: ctl could compare only its key counts. "
             "The exact check needs room and permission for a key shoal-ctl:restart:*, which lasts a day."
@@ -176,6 +176,12 @@ async def require_latest_file(
             f"Stop its clients, find that file, and start the node from it. Then {then}.",
         )
     return []
+
+
+def _may_have_evicted(view: NodeView, former: Mapping[str, str]) -> bool:
+    capacities = (Capacity.of(view.address, info) for info in (former, view.info))
+    is_full = any(each.evicts and each.used_bytes >= NEARLY_FULL * each.limit_bytes for each in capacities)
+    return is_full or int(view.info.get("evicted_keys", 0)) > 0
 
 
 def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool = False) -> str:

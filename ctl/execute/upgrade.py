@@ -314,6 +314,7 @@ class _NodeUpgrade:
             require_loaded(cluster.conf_path(node), written, f"{self._name} has no replica, and")
         self._marker = await write_marker(self._context.fleet, member)
         if not self._step.server and settings.get("appendonly") == "no":
+            await self._former_settings(member)  # if the save fails, `resume` deletes the marker
             self._context.say(f"save {self._name}")  # the command may kill it before its final save ends
             await save_data(self._context.fleet, member.view.address)
 

@@ -25,7 +25,7 @@ from ctl.snapshot import (
 )
 from node.base.size_limits import EXEMPT_BACKLOG_BYTES
 
-EXEMPTS_BACKLOG = ("shoal", (0, 11))
+_EXEMPTS_BUFFERS = ("shoal", (0, 11))
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
 NEARLY_FULL, FULL = 0.9, 0.98  # of the limit
 COPY_GROWTH, COPY_EXTRA_BYTES = 1.25, 2 << 20  # what a replica with its primary's encodings may use
@@ -34,6 +34,11 @@ REMEDY = (
     "and the node evicts keys to make room. It evicts none for a moving slot with an unsharded database: "
     "raise maxmemory until that has moved."
 )
+
+
+def exempts_buffers(info: Mapping[str, str]) -> bool:
+    """Whether the server leaves unread replies and the start of its backlog out of maxmemory."""
+    return is_since(server_name(info), _EXEMPTS_BUFFERS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +66,7 @@ class Capacity:
 
         used_bytes = number("used_memory") - number("mem_not_counted_for_evict")
         backlog_bytes = number("repl_backlog_size") * number("repl_backlog_active")
-        exempt_bytes = EXEMPT_BACKLOG_BYTES if is_since(server_name(info), EXEMPTS_BACKLOG) else 0
+        exempt_bytes = EXEMPT_BACKLOG_BYTES if exempts_buffers(info) else 0
         backlog_free_bytes = max(0, backlog_bytes - max(number("repl_backlog_histlen"), exempt_bytes))
         return cls(
             address,

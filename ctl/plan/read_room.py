@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ctl.plan.capacity import NEARLY_FULL, Capacity
+from ctl.plan.capacity import NEARLY_FULL, Capacity, exempts_buffers
 from ctl.plan.sizes import size
 from ctl.snapshot import Address
 from ctl.text import count
@@ -23,7 +23,7 @@ _FULL_WITHIN_BYTES = 256 << 10
 def room_bytes(node: Address, info: Mapping[str, str]) -> int | None:
     """What a reader may take. None if the node evicts nothing for it, or evicts anyway."""
     capacity = Capacity.of(node, info)
-    if not capacity.evicts or capacity.is_shoal or info.get("role") == "slave":
+    if not capacity.evicts or exempts_buffers(info) or info.get("role") == "slave":
         return None
     free_bytes = capacity.limit_bytes - capacity.used_bytes
     hovers = int(info.get("evicted_keys", 0)) and capacity.used_bytes >= NEARLY_FULL * capacity.limit_bytes
@@ -50,11 +50,17 @@ def notification_risks(node: Address, info: Mapping[str, str]) -> list[str]:
 
 
 class Evictions(NamedTuple):
-    """Those between two replies to INFO."""
+    """Those between two replies to INFO. It `was_filled` by its clients at a look between them."""
 
     node: Address
     before: Mapping[str, str]
     after: Mapping[str, str]
+    was_filled: bool = False
+
+    def until(self, info: Mapping[str, str]) -> Evictions:
+        """The same up to a later look. A reset of the statistics starts them anew."""
+        later = self._replace(after=info, was_filled=self.key_count > 0 and not self.losses)
+        return Evictions(self.node, info, info) if later.key_count < 0 else later
 
     @property
     def key_count(self) -> int:
@@ -64,10 +70,14 @@ class Evictions(NamedTuple):
     @property
     def losses(self) -> dict[str, str]:
         """What was lost and why; empty if the node's own clients explain the evictions."""
-        if self.key_count <= 0 or (had_bytes := room_bytes(self.node, self.before)) is None:
+        if (
+            self.key_count <= 0
+            or self.was_filled
+            or (had_bytes := room_bytes(self.node, self.before)) is None
+        ):
             return {}
         now = Capacity.of(self.node, self.after)
-        has_bytes = now.limit_bytes - now.used_bytes
+        has_bytes = now.limit_bytes - now.used_bytes + max(self._growth("mem_clients_normal"), 0)
         if self.before.get("repl_backlog_active") == "0":
             has_bytes += self._growth("mem_replication_backlog")
         if now.evicts and has_bytes < min(had_bytes / 2, (1 - NEARLY_FULL) * now.limit_bytes):

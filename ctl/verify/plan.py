@@ -70,8 +70,8 @@ class VerifyReport:
     `counts` counts all differences by kind, and `differences` holds the first ones.
 
     `undecided` are the keys that changed during every attempt to compare them. `tolerated` counts the values
-    that differ only in an inexact part, by the name of that part. `unread` says which parts of a file
-    could not be read. `unlisted` says which definitions a server does not list; that is no failure.
+    that differ only in an inexact part, by the name of that part. `unread` says which values or parts
+    of a file could not be read. `unlisted` says which definitions a server does not list; that is no failure.
     `losses` are the flushes and restarts during the comparison. `evicted` says which keys its reads may
     have cost either side.
     """

@@ -37,7 +37,7 @@ def _verdict(report: VerifyReport) -> str:
         parts.append(f"{count(report.counts.total(), 'difference')} ({kinds})")
     if report.undecided:
         parts.append(f"{len(report.undecided):,} undecided")
-    return ", ".join(parts) or ("equal" if report.is_equal else "equal, but the source is incomplete")
+    return ", ".join(parts) or ("equal" if report.is_equal else "equal, but not all was compared")
 
 
 def _notes(report: VerifyReport) -> Iterator[str]:

@@ -225,9 +225,9 @@ async def _take(
 async def _evicted(fleet: Fleet, sources: tuple[ShardSource, ...]) -> list[str]:
     """Notes on keys that were lost before the snapshots began."""
     notes = []
-    for source in sources:
-        if (view := source.giver.view) and room_bytes(source.address, view.info):
-            losses = Evictions(source.address, view.info, await read_info(fleet, source.address)).losses
+    for source in sources:  # a replica follows the evictions that its comparison has caused
+        if (view := source.primary.view) and room_bytes(view.address, view.info):
+            losses = Evictions(view.address, view.info, await read_info(fleet, view.address)).losses
             notes += [f"The backup lacks {what}. {why}" for what, why in losses.items()]
     return notes
 

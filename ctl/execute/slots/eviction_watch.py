@@ -156,7 +156,7 @@ class EvictionWatch:
         for start in range(0, len(keys), DUMPED_KEYS):
             client = await self._fleet.client(source, db=db)
             for some in await within_room(
-                source, client, keys[start : start + DUMPED_KEYS], DEFAULT_TIMEOUT_S
+                source, client, db, keys[start : start + DUMPED_KEYS], DEFAULT_TIMEOUT_S
             ):
                 payloads = await asking(self._fleet, source, [("DUMP", key) for key in some], db=db)
                 for key, payload in zip(some, payloads, strict=True):
@@ -193,15 +193,14 @@ class EvictionWatch:
         assert isinstance(reply, bytes), reply
         info = parse_info(reply.decode(errors="replace"))
         capacity, total = Capacity.of(node, info), int(info.get("evicted_keys", 0))
-        evicted = total - self._evicted.setdefault(node, total)
+        if (evicted := total - self._evicted.setdefault(node, total)) > 0:
+            raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
         if not capacity.evicts:
             self._never_evict.add(node)
             return None
-        if evicted > 0:
-            raise CtlError(f"{node} has reached its maxmemory and evicted {count(evicted, 'key')}", REMEDY)
         return replace(capacity, used_bytes=capacity.used_bytes + int(info.get("mem_indexes_deferred", 0)))
 
     async def check_last(self) -> None:
         """Raises CtlError if the last batches have cost a node keys."""
         for node in list(self._evicted):
-            await self.check(node, ())
+            await self.check_anew(node)

@@ -81,7 +81,7 @@ async def save_keys(target: LiveTarget, keys: Mapping[int, set[bytes]], folder: 
 
 
 async def _batches(target: LiveTarget, db: int, keys: list[bytes]) -> list[list[bytes]]:
-    if room := reply_room([(node, await read_info(target.fleet, node)) for node in target.primaries]):
+    if room := reply_room([(node, await read_info(target.fleet, node), db) for node in target.primaries]):
         return room.split(
             keys, await target.run(db, [target.slot_of(db, key) for key in keys], exact_usages(keys))
         )

@@ -463,7 +463,7 @@ class SourceFollower(Follower):
     async def _fetch_once(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
         found: Fetched = defaultdict(lambda: ([], []))
         client = await self._fleet.client(self.node, db=db)
-        for batch in await within_room(self.node, client, keys, self._order.timeout_s):
+        for batch in await within_room(self.node, client, db, keys, self._order.timeout_s):
             await self._fetch_batch(db, goal, batch, found)
         return found
 

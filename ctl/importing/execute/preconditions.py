@@ -10,7 +10,7 @@ from trio.lowlevel import checkpoint
 from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.preconditions import require_commands, require_writes
 from ctl.backup.execute.restore.run import databases_of
-from ctl.backup.plan.backup import opened
+from ctl.backup.plan.backup import opened, unelected
 from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.plan.stream import CommandInfo
 from ctl.errors import CtlError, UnreachableError
@@ -78,6 +78,10 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
                 raise PlanError(
                     "source and target are the same cluster",
                     "The argument is the source. Name the target with --addr or --dir.",
+                )
+            if waiting := unelected(origin.snapshot):
+                raise PlanError(
+                    waiting[0], "Bring its shard back first. `ctl cluster backup` saves what it has now."
                 )
         table: dict[bytes, CommandInfo] = {}
         if origin.rare:

@@ -505,7 +505,9 @@ async def dumped(
         return []
     entries: list[Entry] = []
     try:
-        for batch in await within_room(node, client, keys, order.timeout_s):
+        for batch in await within_room(
+            node, client, order.selection.source_db(goal) or 0, keys, order.timeout_s
+        ):
             replies = await client.pipeline(reads_of(batch, absolute=absolute), timeout_s=order.timeout_s)
             entries += entries_of(batch, replies, goal, shift, absolute=absolute)
     except ReplyError as error:

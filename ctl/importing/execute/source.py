@@ -170,9 +170,8 @@ class LiveSource:
         else:
             self._require_no_migrate(node, info)
             self._streams.add(info.get("master_replid", ""))
-        run_id, anew = info.get("run_id", ""), Evictions(node, info, info)
-        evictions = self.evictions.get(run_id, anew)._replace(after=info)
-        self.evictions[run_id] = anew if evictions.key_count < 0 else evictions
+        run_id = info.get("run_id", "")
+        self.evictions[run_id] = self.evictions.get(run_id, Evictions(node, info, info)).until(info)
         counts, line = keys_by_database(info).items(), self.origin.line_of(node)
         return History(
             str(node),

@@ -35,8 +35,7 @@ async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Add
             risks.extend(notification_risks(node, info))
         free_bytes = room_bytes(node, info)
         if order.mode != "copy" and free_bytes and free_bytes < int(info.get("used_memory", 0)):
-            size_bytes, key = await _largest_value(fleet, order, node, info)
-            risks.extend(read_risks(node, info, f"a DUMP of {name_of(key)!r}", size_bytes, _LEAVE_OUT))
+            risks.extend(await _value_risks(fleet, order, node, info))
 
     await concurrently(partial(one, node) for node in nodes)
     return sorted(risks)
@@ -49,18 +48,36 @@ def require_harmless_dry_run(order: ImportOptions, risks: Iterable[str]) -> None
             raise CtlError("the dry run has read no value", f"{risk} --ignore-maxmemory reads it anyway.")
 
 
+async def _value_risks(
+    fleet: Fleet, order: ImportOptions, node: Address, info: Mapping[str, str]
+) -> list[str]:
+    try:
+        size_bytes, key = await _largest_value(fleet, order, node, info)
+    except ReplyError:
+        return read_risks(
+            node, info, "values of unknown size", int(info["used_memory"]), "allow MEMORY USAGE."
+        )
+    return read_risks(node, info, f"a DUMP of {name_of(key)!r}", size_bytes, _LEAVE_OUT)
+
+
 async def _largest_value(
     fleet: Fleet, order: ImportOptions, node: Address, info: Mapping[str, str]
 ) -> tuple[int, bytes]:
-    """Its size and its key, among the selected keys that the node measures within `MEASURE_S`."""
+    """Its size and its key, among the selected keys that the node measures within `MEASURE_S`.
+
+    Raises ReplyError if it refuses that.
+    """
     largest, deadline = (0, b""), trio.current_time() + MEASURE_S
-    with suppress(LinkError, ReplyError):
+    with suppress(LinkError):
         for db in databases_to_scan(info):
             if order.selection.target_db(db) is None:
                 continue
             async for page in Scan(partial(fleet.call, node, db=db), SCAN_KEYS):
                 if keys := [*filter(order.selection.matches, page)]:
-                    sizes = zip(await fleet.pipeline(node, exact_usages(keys), db=db), keys, strict=True)
+                    replies = await fleet.pipeline(node, exact_usages(keys), db=db)
+                    if isinstance(replies[0], ReplyError) and replies[0].code in ("ERR", "NOPERM"):
+                        raise replies[0]
+                    sizes = zip(replies, keys, strict=True)
                     largest = max([largest, *((size, key) for size, key in sizes if isinstance(size, int))])
                 if trio.current_time() > deadline:
                     return largest

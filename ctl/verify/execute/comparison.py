@@ -30,6 +30,7 @@ from ctl.execute.lock import KEY as LOCK_KEY
 from ctl.plan.read_room import Evictions
 from ctl.snapshot import Address, keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
+from ctl.text import name_of
 from ctl.verify.execute.content import content_of
 from ctl.verify.execute.reading import (
     State,
@@ -96,6 +97,7 @@ class Comparison:
     `imported`, by the copy's databases. `node` names the copy in differences.
     `shift_of` says for a key by how many milliseconds the copy's clock is ahead of the source's.
     Unless the source `is_whole`, it is one shard of several, and its indexes have only some documents.
+    If it `skips_oversized` values, those for which a side would evict keys are reported as unread.
     """
 
     source: ServerReader
@@ -108,6 +110,7 @@ class Comparison:
     node: str = ""
     shift_of: Callable[[int, bytes], int] | None = None
     is_whole: bool = True
+    skips_oversized: bool = False
     imported: Mapping[int, set[bytes]] = field(default_factory=dict)
     report: VerifyReport = field(default_factory=VerifyReport)
     indexes: list[bytes] = field(default_factory=list, init=False)
@@ -119,7 +122,7 @@ class Comparison:
     async def run(
         self, on_progress: Callable[[TransferProgress], None], title: str = "verifying"
     ) -> VerifyReport:
-        before = await self._foreign_infos()
+        before = await self._evicting_infos()
         await self._scan(
             self.source, self.selection.target_db, self._on_source_keys, TransferMeter(on_progress, title)
         )
@@ -131,13 +134,13 @@ class Comparison:
         if self.is_whole:
             await self.compare_indexes(partial(read_documents, self.source))
         self.report.undecided += self._undecided.values()
-        for node, info in (await self._foreign_infos()).items():
+        for node, info in (await self._evicting_infos()).items():
             self.report.evicted += map(": ".join, Evictions(node, before.get(node, {}), info).losses.items())
         return self.report
 
-    async def _foreign_infos(self) -> dict[Address, Mapping[str, str]]:
-        """Shoal evicts nothing for a reader."""
-        sides = [await side.infos() for side in (self.source, self.copy) if not side.is_shoal]
+    async def _evicting_infos(self) -> dict[Address, Mapping[str, str]]:
+        """Those of the servers that may evict for a reader."""
+        sides = [await side.infos() for side in (self.source, self.copy) if not side.exempts_buffers]
         return {node: info for infos in sides for node, info in infos.items()}
 
     async def require_access(self) -> None:
@@ -245,7 +248,12 @@ class Comparison:
         for db in {db for db, _ in locations}:
             keys = [key for its_db, key in locations if its_db == db]
             sides = (self.source, db), (self.copy, self.selection.target_db(db) or 0)
-            batches += [(db, batch) for batch in await in_batches(sides, keys)]
+            split, oversized = await in_batches(sides, keys)
+            if oversized and self.skips_oversized:
+                why = "reading it may evict keys, unless you raise maxmemory"
+                self.report.unread += [f"key {name_of(key)!r}: {why}" for key in sorted(oversized)]
+                split = [[key for key in batch if key not in oversized] for batch in split]
+            batches += [(db, batch) for batch in split if batch]
         while True:
             was_idle, writes = self._is_idle, await self._writes()
             first_reads = [None if was_idle else await self._fingerprints(*batch) for batch in batches]

@@ -19,6 +19,7 @@ from ctl.execute.definitions import (
     synonyms_in,
 )
 from ctl.execute.dump_batches import ReplyRoom, exact_usages, reply_room
+from ctl.plan.read_room import room_bytes
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -52,13 +53,22 @@ async def ask_keys(
     return columns
 
 
-async def in_batches(sides: Sequence[tuple[ServerReader, int]], keys: list[bytes]) -> list[list[bytes]]:
+async def in_batches(
+    sides: Sequence[tuple[ServerReader, int]], keys: list[bytes]
+) -> tuple[list[list[bytes]], set[bytes]]:
     """Splits keys so that their values strain neither ctl's memory nor a side's. Each side has its database.
 
-    Unless a side may evict, the first one's sampled sizes suffice.
+    Also returns the keys that alone exceed a node's room. Unless a side may evict, the first one's sampled
+    sizes suffice.
     """
-    infos = [await side.infos() for side, _ in sides if not side.is_shoal]
-    room = reply_room(item for each in infos for item in each.items())
+    reads = [
+        (node, info, db)
+        for side, db in sides
+        if not side.exempts_buffers
+        for node, info in (await side.infos()).items()
+    ]
+    room = reply_room(reads)
+    free_bytes = min(filter(None, (room_bytes(node, info) for node, info, _ in reads)), default=0)
 
     async def usages(side: ServerReader, db: int, some: list[bytes]) -> list[Any]:
         if not await side.has_database(db):
@@ -68,11 +78,16 @@ async def in_batches(sides: Sequence[tuple[ServerReader, int]], keys: list[bytes
         return (await side.for_keys(db, ["MEMORY USAGE"], some))[0]
 
     batches: list[list[bytes]] = []
-    asked = [sides[0], *(each for each in sides[1:] if room and not each[0].is_shoal)]
+    oversized: set[bytes] = set()
+    asked = [sides[0], *(each for each in sides[1:] if room and not each[0].exempts_buffers)]
     for at in range(0, len(keys), BATCH_KEYS):
         some = keys[at : at + BATCH_KEYS]
-        batches += (room or ReplyRoom()).split(some, *[await usages(side, db, some) for side, db in asked])
-    return batches
+        columns = [await usages(side, db, some) for side, db in asked]
+        batches += (room or ReplyRoom()).split(some, *columns)
+        for sizes in columns if room and free_bytes else ():
+            pairs = zip(some, sizes, strict=True)
+            oversized.update(key for key, size in pairs if type(size) is int and size > free_bytes)
+    return batches, oversized
 
 
 async def read_states(side: ServerReader, db: int, keys: Sequence[bytes]) -> list[State]:

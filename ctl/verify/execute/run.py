@@ -46,11 +46,20 @@ class VerifyOptions:
     pause_s: float | None = None
     ttl_tolerance_ms: int = 0
     file_format: FileFormat | None = None
+    skips_oversized: bool = False
 
     def comparison(
         self, source: ServerReader, copy: ServerReader, caught_up: Callable[[], Awaitable[None]]
     ) -> Comparison:
-        return Comparison(source, copy, caught_up, self.selection, self.allows_extra, self.ttl_tolerance_ms)
+        return Comparison(
+            source,
+            copy,
+            caught_up,
+            self.selection,
+            self.allows_extra,
+            self.ttl_tolerance_ms,
+            skips_oversized=self.skips_oversized,
+        )
 
 
 @asynccontextmanager

@@ -18,6 +18,7 @@ from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Cursor, Scan
 from ctl.execute.steady_time import steady_ms
+from ctl.plan.capacity import exempts_buffers
 from ctl.snapshot import Address, ClusterSnapshot, parse_info, server_name
 from ctl.sources.execute.clocks import AGREEING_MS
 from ctl.sources.execute.hints import require_data_server
@@ -46,7 +47,7 @@ class ServerReader:
     def __init__(self, fleet: Fleet, node: Address, timeout_s: float) -> None:
         self.nodes: tuple[Address, ...] = (node,)
         self.timeout_s = timeout_s
-        self.is_shoal = False
+        self.is_shoal = self.exempts_buffers = False
         self.has_expiretime = True
         self.fleet = fleet
         self._clock_offset_ms = 0
@@ -57,6 +58,7 @@ class ServerReader:
         """Finds out what the servers support."""
         infos = list((await self.infos()).values())
         self.is_shoal = all(server_name(info).lower().startswith("shoal") for info in infos)
+        self.exempts_buffers = all(map(exempts_buffers, infos))
         self.has_expiretime = all(int(info.get("redis_version", "7").split(".")[0]) >= 7 for info in infos)
         if server_us := max(int(info.get("server_time_usec", 0)) for info in infos):
             self._clock_offset_ms = server_us // 1000 - steady_ms()

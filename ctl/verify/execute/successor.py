@@ -53,7 +53,9 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
     async with Fleet(check.credentials) as fleet:
         source = await open_server(fleet, primary.view.address, check.timeout_s)
         copy = await open_server(fleet, replica.view.address, check.timeout_s)
-        comparison = Comparison(source, copy, caught_up, ignores=is_unreadable, is_whole=False)
+        comparison = Comparison(
+            source, copy, caught_up, ignores=is_unreadable, is_whole=False, skips_oversized=True
+        )
         report = comparison.report
         try:
             await comparison.run(show, f"comparing {replica.name} with its primary")
@@ -63,8 +65,12 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
                 raise
             await caught_up()  # a node that still answers may have hung up on a large reply
             doubt = error.text.rstrip(".")
-            if not report.differences and (lacking := await _lacking_keys(source, copy)):
-                return ReplicaVerdict(lacking, doubt)
+            is_partial = True
+        else:
+            doubt = next(iter(report.evicted + report.unread), doubt).rstrip(".")
+            is_partial = bool(report.unread)
+        if is_partial and not report.differences and (lacking := await _lacking_keys(source, copy)):
+            return ReplicaVerdict(lacking, doubt)
     if report.undecided:
         doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"
     found = [each for each in report.differences if each.subject in ("key", "library")]

@@ -159,3 +159,10 @@ def test_an_older_file_with_the_same_keys_stops_the_upgrade(ctl: Any, upgrade: U
 def test_a_refused_marker_is_reported(upgrade: Upgrade, port: int) -> None:
     send(port, "ACL SETUSER default resetkeys ~{shoal-ctl}:lock")
     assert "only its key counts" in upgrade("", status=0)
+
+
+def test_a_cache_may_evict_the_marker(upgrade: Upgrade, port: int) -> None:
+    send(port, "CONFIG SET maxmemory 8mb maxmemory-policy volatile-lru", "CONFIG REWRITE")
+    cli = f"{program('redis-cli')} -p {port}"
+    overfill = f"until {cli} SETRANGE large 9000000 x | grep OOM; do :; done; {cli} DEL large"
+    assert "only its key counts" in upgrade("", overfill, status=0)

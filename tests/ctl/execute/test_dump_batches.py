@@ -10,9 +10,11 @@ from typing import Any
 import pytest
 
 from ctl.execute.replication_link import open_link
+from ctl.execute.slots.eviction_watch import EvictionWatch
 from programs import program
 from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
+from waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
@@ -86,7 +88,49 @@ def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Ser
 def test_a_comparison_reports_its_evictions(run: Callable[..., str], full: Server) -> None:
     add_large_value(full)
     assert "evict" not in run("import", "--yes")
+    assert "not compared: key 'large'" in run("verify", status=1)
+    assert full.call("DBSIZE") == 101
+    full.call("ACL", "SETUSER", "default", "-memory")
     assert "evicted meanwhile" in run("verify", "--ignore-extra", status=1)
+
+
+def test_a_replica_is_compared_without_a_value_above_the_room(ctl: Any, tmp_path: Path) -> None:
+    with Cluster(shards=1, replicas=1, server=program("redis-server")) as cluster:
+        primary, replica = cluster.nodes
+        add_large_value(primary)
+        primary.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        for verb in (("backup", str(tmp_path / "b"), "--from-replicas"), ("failover", replica.address)):
+            assert "'large'" in ctl(*verb, "--addr", primary.address)
+        assert replica.call("EXISTS", "large")
+
+
+def test_small_keys_of_another_database_hide_no_unmeasured_values(ctl: Any, create: Create) -> None:
+    port = create(1, 0)
+    with Node(server=program("redis-server")) as source:
+        source.call("MSET", *range(40_000))
+        source.call("SWAPDB", 0, 1)
+        for number in range(100):
+            source.call("SET", number, os.urandom(100_000))
+        limit_bytes = send(source.port, "INFO")["used_memory"] + (3 << 20)
+        source.call("CONFIG", "SET", "maxmemory", limit_bytes, "maxmemory-policy", "allkeys-lru")
+        source.call("ACL", "SETUSER", "default", "-memory")
+        assert "USAGE" in ctl("import", source.address, "--scan", "--db", "0", "--yes")
+        assert source.call("DBSIZE") == send(port, "DBSIZE") - 1 == 100
+
+
+def test_an_import_notices_evictions_under_a_passing_limit(
+    ctl: Any, create: Create, full: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port, check_last = create(1, 0), EvictionWatch.check_last
+
+    async def after_evictions(watch: EvictionWatch) -> None:
+        send(port, "CONFIG SET maxmemory 8mb maxmemory-policy allkeys-lru")
+        wait_until(lambda: send(port, "INFO")["evicted_keys"])
+        send(port, "CONFIG SET maxmemory 0")
+        await check_last(watch)
+
+    monkeypatch.setattr(EvictionWatch, "check_last", after_evictions)
+    assert "evicted" in ctl("import", full.address, "--scan", "--yes", status=1)
 
 
 def test_a_full_cache_is_imported_although_it_evicts(run: Callable[..., str], full: Server) -> None:

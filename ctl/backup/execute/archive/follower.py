@@ -23,6 +23,7 @@ from ctl.backup.plan.archive.records import Chunk, Position
 from ctl.backup.plan.backup import ShardSource, best_replica
 from ctl.errors import CtlError
 from ctl.execute.fleet import concurrently
+from ctl.execute.flushes import read_info
 from ctl.execute.gather import reply_text
 from ctl.execute.replication_link import (
     ReplicationPosition,
@@ -33,6 +34,7 @@ from ctl.execute.replication_link import (
 )
 from ctl.execute.successors import needs_comparison
 from ctl.plan.engines import SHOAL_AS_REPLICA
+from ctl.plan.read_room import backlog_risks
 from ctl.snapshot import Member, parse_info
 from node.resp.client import LinkError, ReplyError
 
@@ -94,6 +96,8 @@ class PrimaryFollower:
         assert source.address is not None, "a source answers"
         info = await self._info(source)
         if info["repl_backlog_active"] == "0":
+            for risk in backlog_risks(source.address, await read_info(fleet, source.address)):
+                self._on_event(Problem(risk))
             await start_backlog(fleet, source.address, timeout_s=timeout_s)
             return
         parent = resume_from(info, self._recorder.end_of)

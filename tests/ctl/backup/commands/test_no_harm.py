@@ -313,6 +313,9 @@ def test_a_backup_of_a_primary_that_awaits_its_election_fails_and_replaces_none(
         primary.restart()
         wait_until(lambda: b"election_wait_code" in primary.call("CLUSTER", "INFO"))
         assert {exact, back_up(ctl, primary, folder, keep=1, status=1)} == names(folder)
+        with Cluster(shards=1, replicas=0) as target:
+            said = ctl("import", primary.address, "--addr", target.nodes[0].address, "--yes", status=1)
+        assert "Confirmed writes may be missing" in said
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
