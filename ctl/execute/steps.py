@@ -619,9 +619,8 @@ async def _call(context: ChangeContext, member: Member, what: str, *args: str) -
     context.check_lock()
     fleet = context.deployment.fleet_of(address)
     try:
-        if args == ("CONFIG", "REWRITE") and member.view is not None:
-            is_valkey = member.view.info.get("server_name") == "valkey"
-            await rewrite_config(fleet, address, loaded_aof(context.local, address), is_valkey=is_valkey)
+        if args == ("CONFIG", "REWRITE"):
+            await rewrite_config(fleet, address, loaded_aof(context.local, address), server=member.server)
         else:
             await fleet.call(address, *args)
     except ReplyError as error:

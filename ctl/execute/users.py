@@ -11,8 +11,9 @@ from ctl.execute.aof import await_aof
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.gather import refused
 from ctl.inspection import user_digest
+from ctl.plan.engines import keeps_import_mode
 from ctl.plan.users import Users, arguments_of, parse_users, shared, understood
-from ctl.snapshot import Address, parse_info
+from ctl.snapshot import Address, parse_info, server_name
 from node.resp.client import LinkError, Reply, ReplyError
 
 
@@ -94,7 +95,7 @@ async def save(fleet: Fleet, node: Address, aof: Path | None = None) -> None:
             await fleet.call(node, "ACL", "SAVE")
         text = info.decode(errors="replace") if isinstance(info, bytes) else ""
         if (fields := parse_info(text)).get("config_file"):
-            await rewrite_config(fleet, node, aof, is_valkey=fields.get("server_name") == "valkey")
+            await rewrite_config(fleet, node, aof, server=server_name(fields))
         elif not _value(aclfile):
             raise CtlError(f"{node} was started without a config file, so it cannot save users and settings")
     except ReplyError as error:
@@ -103,13 +104,16 @@ async def save(fleet: Fleet, node: Address, aof: Path | None = None) -> None:
         raise UnreachableError(str(error)) from error
 
 
-async def rewrite_config(fleet: Fleet, node: Address, aof: Path | None = None, *, is_valkey: bool) -> None:
-    """Valkey would save import-mode, a temporary state, so a transaction hides it.
+async def rewrite_config(fleet: Fleet, node: Address, aof: Path | None = None, *, server: str) -> None:
+    """Some servers would save import-mode, a temporary state, so a transaction hides it.
 
     Raises ReplyError, LinkError and CtlError.
     """
     await await_aof(fleet, node, aof=aof)
-    if not is_valkey or _value(await fleet.call(node, "CONFIG", "GET", "import-mode")) != "yes":
+    if (
+        not keeps_import_mode(server)
+        or _value(await fleet.call(node, "CONFIG", "GET", "import-mode")) != "yes"
+    ):
         await fleet.call(node, "CONFIG", "REWRITE")
         return
     off, on = (("CONFIG", "SET", "import-mode", value) for value in ("no", "yes"))

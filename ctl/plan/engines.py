@@ -25,6 +25,11 @@ MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to address
 SHOAL_AS_REPLICA = "9.0.0"
 
 
+def keeps_import_mode(server: str) -> bool:
+    """Whether it saves that mode in its file, and leaves it on after the import's end."""
+    return server.startswith(("valkey", "shoal")) and not is_since(server, ("shoal", (0, 11)))
+
+
 def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
     """Whether `server`, such as `valkey 9.1.0`, has the name in `since` and at least its version."""
     name, _, version = server.partition(" ")

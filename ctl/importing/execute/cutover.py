@@ -315,9 +315,9 @@ async def _save_reopening(fleet: Fleet, node: Address) -> None:
     left to the operator, whom the plan warns.
     """
     with suppress(ReplyError, LinkError):  # it may have no writable file
-        if server_name(await _info(fleet, node, "server")).lower().startswith("shoal"):
+        if (server := server_name(await _info(fleet, node, "server"))).lower().startswith("shoal"):
             try:
-                await rewrite_config(fleet, node, is_valkey=False)
+                await rewrite_config(fleet, node, server=server)
             except NoAofError as error:
                 raise CtlError(
                     f"the source accepts writes again, but ctl has not saved that: {error.text}",

@@ -63,6 +63,7 @@ from ctl.importing.execute.target import (
 from ctl.importing.execute.users import copy_users, remove_deleted_users
 from ctl.importing.execute.verifier import SyncVerifier
 from ctl.importing.plan import RESUME, History, Leftovers
+from ctl.plan.engines import keeps_import_mode
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.plan.read_room import Evictions
 from ctl.snapshot import Address, ClusterSnapshot
@@ -288,12 +289,11 @@ class SyncSession:
             fleet, self._snapshot, order.selection, hold, may_evict=into.ignore_maxmemory
         )
         announcer = await stack.enter_async_context(announcing(into.credentials, CLIENT_NAME))
-        if order.stops_expiry and any(view.info.get("server_name") == "valkey" for view in first.views):
+        if order.stops_expiry and any(keeps_import_mode(member.server) for member in first.members):
             stack.enter_context(guarding(into.credentials, target.marks))
         stack.push_async_callback(self._close_target)
         await target.open(ends_any_mode=self._journal.predates_marks)
         self._job.created_users = self._journal.users() | self._job.created_users
-        # This saves the nodes' settings, and Shoal before 0.11 would save import-mode with them.
         await self._job.copy_users(self._source, target)
         if order.stops_expiry:
             await target.stop_expiry(announcer)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ctl.plan.engines import check_compatible
+from ctl.plan.engines import check_compatible, keeps_import_mode
 from ctl.plan.steps import PlanError
 
 
@@ -25,3 +25,8 @@ def test_redis_8_and_valkey_8_are_incompatible(servers: set[str], clash: bool) -
         assert refused.value.hint == "Try Shoal."
     else:
         check_compatible(servers, "")
+
+
+def test_the_servers_whose_import_mode_ctl_must_end_and_hide() -> None:
+    servers = ["valkey 9.1.0", "shoal 0.10.0", "shoal 0.11.0", "redis 8.8.0"]
+    assert [*filter(keeps_import_mode, servers)] == servers[:2]
