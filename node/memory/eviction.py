@@ -596,8 +596,7 @@ class Eviction:
         It gives up if memory grows meanwhile.
         """
         until_bytes = max(self._over_bytes(self.not_counted_bytes()), 0) + self._growth_bytes()
-        compresses = self._compression.is_on or self._config[directives.LIST_COMPRESS_DEPTH] > 0
-        passes = 2 if templates.usage()[0] else int(compresses)
+        passes = 2 if templates.usage()[0] else 1
         walked: list[int] = []
         while walked != (contents := [id(each.slots) for each in self._databases]):  # SWAPDB changes them
             walked = contents

@@ -539,3 +539,32 @@ def test_a_restart_compresses_strings_that_fit_plain_only_until_the_index_is_bui
         at_rest(client)
         client.set("new", random.randbytes(600_000))
         assert_fits(client, 12_001)
+
+
+SHRINKING = {
+    "hashes": [
+        ("HSET", *range(100), "long", bytes(3000)),
+        ("HDEL", "long"),
+        ("HEXPIRE", 9999, "FIELDS", 1, 0),
+    ],
+    "sets": [("SADD", *range(100), bytes(100)), ("SREM", bytes(100)), ("EXPIRE", 9999)],
+    "sorted sets": [("ZADD", *range(100), 0, bytes(100)), ("ZREM", bytes(100))],
+    "JSON": [("JSON.SET", "$", str([1 if number % 63 else 2**40 for number in range(2000)]))],
+}
+
+
+@pytest.mark.parametrize("kind", SHRINKING)
+def test_a_promoted_replica_takes_the_encodings_that_a_load_would(kind: str) -> None:
+    config = ON | {"string-compression": "no", "repl-diskless-sync-delay": 0}
+    with Node(config=config) as first, Node(config=config) as second:
+        primary, replica = connect(first), connect(second)
+        follow(replica, first)
+        with primary.pipeline(transaction=False) as pipeline:
+            for number in range(1500):
+                for name, *args in SHRINKING[kind]:
+                    pipeline.execute_command(name, number, *args)
+            pipeline.execute()
+        primary.execute_command("DEBUG", "RELOAD")
+        limit_bytes = counted_bytes(at_rest(primary)) + (1 << 20)
+        replica.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
+        assert_promotion_evicts_nothing(replica, primary)
