@@ -10,6 +10,7 @@ import random
 import re
 from collections.abc import Callable, Iterator
 from itertools import islice
+from typing import NamedTuple
 
 import pytest
 
@@ -142,3 +143,71 @@ def test_any_copy_of_short_values_fits_in_the_place_of_any_other(pair: Pair, kin
     lines = [line.replace("@", f"key:{key}") for key in range(50) for line in SHORT[kind]]
     original, copies = pair.send([line.encode().split() for line in lines]), dict(pair.copies())
     assert fits(max(copies.values()), min(original, *copies.values())), (original, copies)
+
+
+class Growing(NamedTuple):
+    """In the commands, `@` stands for the key, `{0}` for a rising number and `{1}` for a text."""
+
+    add: str
+    first: str = "DEL @"
+    remove: str = ""
+    writes: int = 600
+    slack_bytes: int = 0
+
+
+LIST_END_BYTES = 600
+TABLE_BYTES = 4 * 600
+JSON_RUNS_BYTES = 400  # with other cuts, a copy may enlarge its array of runs a little sooner
+ALLOCATOR_BYTES = 32
+GROWING = {
+    "APPEND": Growing("APPEND @ {1}", "SET @ " + "x" * 16_000),
+    "APPEND to a request's buffer": Growing("APPEND @ x", "SET @ " + "x" * 300_000, writes=20),
+    "SETRANGE": Growing("SETRANGE @ {0}00 {1}"),
+    "SETBIT": Growing("SETBIT @ {0}000 1"),
+    "short lists": Growing("RPUSH @ {1}", remove="LPOP @", writes=60),
+    "RPUSH": Growing("RPUSH @ {1}", slack_bytes=LIST_END_BYTES),
+    "LPUSH": Growing("LPUSH @ {1}", slack_bytes=2 * LIST_END_BYTES),
+    "hashes": Growing("HSET @ {0} {1}", slack_bytes=TABLE_BYTES),
+    "sets": Growing("SADD @ {0}{1}", slack_bytes=TABLE_BYTES),
+    "sorted sets": Growing("ZADD @ {0} {0}{1}", slack_bytes=TABLE_BYTES),
+    "streams": Growing("XADD @ {0} body {1}"),
+    "pending entries": Growing(
+        "XADD @ {0} a 1; XREADGROUP GROUP g c STREAMS @ >", "XGROUP CREATE @ g 0 MKSTREAM"
+    ),
+    "arrays": Growing("ARINSERT @ {1}"),
+    "JSON arrays": Growing(
+        "JSON.ARRAPPEND @ $ 1 2 3 4", "JSON.SET @ $ []", "JSON.ARRPOP @", slack_bytes=JSON_RUNS_BYTES
+    ),
+    "JSON arrays with a run for each child": Growing(
+        f'JSON.ARRAPPEND @ $ "{"x" * 1100}"', "JSON.SET @ $ []", "JSON.ARRPOP @", writes=150
+    ),
+    "JSON objects": Growing("JSON.SET @ $.a{0} 1", "JSON.SET @ $ {{}}", slack_bytes=JSON_RUNS_BYTES),
+    "time series": Growing("TS.ADD @ {0}000 0.{0}"),
+    "plain time series": Growing("TS.ADD @ {0} 1 ENCODING UNCOMPRESSED"),
+    "vector sets": Growing("VADD @ VALUES 2 {0} 100 {0}", writes=150, slack_bytes=TABLE_BYTES),
+    "t-digests": Growing("TDIGEST.ADD @ {0} -{0}", "TDIGEST.CREATE @"),
+    "Bloom filters": Growing("BF.ADD @ {0}"),
+    "cuckoo filters": Growing("CF.ADD @ {0}", "CF.RESERVE @ 64"),
+    "top-k": Growing("TOPK.ADD @ {0}{1}", "TOPK.RESERVE @ 50 2000 3 0.9", writes=50),
+    "suggestions": Growing("FT.SUGADD @ {0}{1} 1", slack_bytes=TABLE_BYTES),
+}
+COPY = "redis.call('RESTORE', 'b', 0, redis.call('DUMP', 'a'), 'REPLACE')"
+
+
+@pytest.mark.parametrize("name", GROWING)
+def test_a_copy_does_not_outgrow_its_original_under_the_same_writes(pair: Pair, name: str) -> None:
+    kind = GROWING[name]
+    measure = [[b"MEMORY", b"USAGE", key, b"SAMPLES", b"0"] for key in (b"a", b"b")]
+    for seed in seeds(2 * ELEMENTS, ELEMENTS, 0.02):
+        pair.reset(None)
+        rng = random.Random(f"{name} {seed}")
+        text = "x" * rng.randrange(20, 60)
+        for number in range(kind.writes):
+            line = kind.remove if kind.remove and number > 20 and rng.random() < 0.2 else kind.add
+            line = (line if number else kind.first).format(number, text)
+            if number > 1 and rng.random() < 0.1:
+                pair.source.call("EVAL", COPY, 0)
+            writes = [each.replace("@", key).encode().split() for key in "ab" for each in line.split(";")]
+            *_, original, copy = pair.source.ask(writes + measure)
+            if number:
+                assert copy <= original + kind.slack_bytes + ALLOCATOR_BYTES, f"seed {seed}, write {number}"

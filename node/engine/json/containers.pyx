@@ -10,6 +10,7 @@ take the least memory: no history of edits has better ones. A deletion does the 
 from libc.stdint cimport SIZE_MAX, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove, memset
 
+from node.engine.core.growth cimport grown_capacity
 from node.engine.core.memory cimport block_bytes, defragmented_block, give_block, take_block
 from node.engine.json.items cimport (
     ARRAY, BIG_ARRAY, BIG_OBJECT, CONTAINER_HEAD_BYTES, COUNT_BITS, DECIMAL, DOUBLE, FAMILY, INTEGER, MIXED, OBJECT, RUN_BYTES_MAX,
@@ -198,12 +199,13 @@ cdef void _replace_runs(Big* big, size_t low, size_t high, const Pile* runs, Cut
     """Frees the runs from `low` to before `high`, and puts others in their place."""
     cdef size_t added = runs.size // sizeof(Run), run
     cdef size_t count = big.run_count - (high - low) + added, capacity = big.run_capacity
+    cdef size_t wanted = count if cuts == SMALLEST or not capacity else grown_capacity(count, 2)
     cdef Run* old = big.runs
     for run in range(low, high):
         big.bytes -= block_bytes(old[run].size)
         give_block(old[run].block, old[run].size)
-    if count > capacity or count < capacity // 4:
-        big.run_capacity = <uint32_t> (count + (0 if cuts == SMALLEST else min(count, capacity) // 2) + (count == 0))
+    if (count > big.run_count and wanted > capacity) or count < capacity // 4:
+        big.run_capacity = <uint32_t> (wanted or 1)
         big.runs = <Run*> take_block(big.run_capacity * sizeof(Run))
         big.bytes += block_bytes(big.run_capacity * sizeof(Run)) - block_bytes(capacity * sizeof(Run))
     if old != NULL and (big.runs != old or low + added != high):

@@ -26,6 +26,7 @@ from node.engine.files.lzf cimport pack, unpack
 from node.engine.lists.runs cimport (
     Cut, count_equal, cut_of, read_before, spliced_text, text_at, text_bytes, write_spliced, write_text, write_without,
 )
+from node.engine.core.growth cimport grown_capacity
 from node.engine.core.memory cimport allocate, allocate_movable, allocated_bytes, count_heap, free
 from node.engine.core.shadows cimport Shadow, free_part, shadow_of, unshared_part
 
@@ -45,6 +46,7 @@ cdef enum:
     SHORT_CHUNKS = 4  # up to so many, that capacity would be a large share of the list
     SPARE_ITEMS = 16
     SPARE_BYTES = 64
+    STEP_BYTES = 128  # the least by which a chunk grows
     SPARSE_CAPACITY = 16  # chunks; a larger array shrinks when it is three quarters empty
     BLOCK_BYTES = 8  # the allocator's overhead per block
 
@@ -220,9 +222,9 @@ cdef void push_item(BigList* big, const Item* item, bint left) noexcept nogil:
     if not big.size or chunk.count == CHUNK_ITEMS or (chunk.end - chunk.start + text > _chunk_bytes(big) and chunk.count):
         chunk = _begin_chunk(big, text, left)
     elif left and (not chunk.first or chunk.start < text):
-        _widen(big, chunk, text, left, big.size == 1)
+        _widen(big, chunk, text, left)
     elif not left and (chunk.first + chunk.count == chunk.slots or chunk.capacity - chunk.end < text):
-        _widen(big, chunk, text, left, big.size == 1)
+        _widen(big, chunk, text, left)
     _unshare(big, chunk)
     sizes = <unsigned char*> chunk.memory
     if left:
@@ -264,17 +266,24 @@ cdef Chunk* _begin_chunk(BigList* big, uint32_t text, bint left) noexcept nogil:
     return chunk
 
 
-cdef void _widen(BigList* big, Chunk* chunk, uint32_t text, bint left, bint is_alone) noexcept nogil:
-    """Grows a chunk at one end for one more string of `text` bytes; a lone chunk grows a little at both."""
-    cdef uint32_t used = chunk.end - chunk.start
-    cdef uint32_t spare = text + min((used >> 3) + SPARE_BYTES, <uint32_t> CHUNK_BYTES)
-    cdef uint32_t other = spare >> 2 if is_alone else 0
-    cdef uint8_t free_positions = min(<int> (chunk.count >> 3) + SPARE_ITEMS, CHUNK_ITEMS - chunk.count)
-    cdef uint8_t others = free_positions >> 2 if is_alone else 0
+cdef void _widen(BigList* big, Chunk* chunk, uint32_t text, bint left) noexcept nogil:
+    """Grows a chunk at one end for one more string of `text` bytes.
+
+    A lone chunk that is used at both ends needs room at both, or it would move at every push.
+    """
+    cdef uint32_t used = chunk.end - chunk.start, needed = used + text, count = chunk.count + 1
+    cdef bint is_two_ended = big.size == 1 and (chunk.first + chunk.count < chunk.slots if left else chunk.first > 0)
+    if is_two_ended:
+        needed, count = needed + (needed >> 4) + SPARE_BYTES, count + SPARE_ITEMS
+    cdef uint32_t steps = (needed + STEP_BYTES - 1) // STEP_BYTES
+    cdef uint32_t capacity = <uint32_t> grown_capacity(steps * STEP_BYTES, 4 if big.size > SHORT_CHUNKS else 8)
+    cdef uint8_t slots = <uint8_t> min(grown_capacity(count, 1), <size_t> CHUNK_ITEMS)
+    cdef uint32_t other = (capacity - used - text) >> 2 if is_two_ended else 0
+    cdef uint8_t others = (slots - chunk.count) >> 2 if is_two_ended else 0
     if left:
-        _move(big, chunk, chunk.count + free_positions, free_positions - others, used + spare + other, spare)
+        _move(big, chunk, slots, slots - chunk.count - others, capacity, capacity - used - other)
     else:
-        _move(big, chunk, chunk.count + free_positions, others, used + spare + other, other)
+        _move(big, chunk, slots, others, capacity, other)
 
 
 cdef void _fit(BigList* big, Chunk* chunk) noexcept nogil:

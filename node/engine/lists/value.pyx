@@ -29,6 +29,7 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.core.buffer cimport append, reserve
+from node.engine.core.growth cimport grown_capacity
 from node.engine.core.memory cimport Progress, allocate, defragmented, free
 from node.engine.core.records cimport VALUE, changed_record
 from node.engine.core.shadows cimport Shadow, expect_parts, kept_copy, register_shadow, share_part
@@ -231,14 +232,15 @@ cdef inline char* _new_small(const Key* key, size_t text, size_t count) noexcept
     return changed_record(key.record, SMALL_LIST, NULL, text + count + COUNT_BYTES)
 
 
-cdef char* _fitting_small(const Key* key, size_t text, size_t count) noexcept nogil:
+cdef char* _fitting_small(const Key* key, size_t text, size_t count, bint grows) noexcept nogil:
     """Like `_new_small`, but reuses the current record if its size suits, so the caller must use memmove."""
     cdef size_t old = value_bytes(key.record), used = text + count + COUNT_BYTES
-    if old > LONG_BYTES_MIN and used <= old <= used + (used >> 3) and old - used != 1:
-        return key.record
-    if used > old > LONG_BYTES_MIN:
-        used += (used >> 4) + SPARE_BYTES
-    return changed_record(key.record, SMALL_LIST, NULL, used)
+    if min(old, used) <= LONG_BYTES_MIN or (not grows and used < old < used + SPARE_BYTES):
+        return _new_small(key, text, count)
+    # A pop leaves more room than a push makes, so that a queue keeps its record
+    cdef size_t size = grown_capacity(used + SPARE_BYTES + (0 if grows else used >> 4), 16)
+    size = max(old, size) if grows else min(old, size)
+    return key.record if size == old else changed_record(key.record, SMALL_LIST, NULL, size)
 
 
 cdef void _put_small(Key* key, char* record, size_t text, size_t count) noexcept nogil:
@@ -283,7 +285,7 @@ cdef void _push_small(
 ) noexcept nogil:
     cdef Run run = small_run(key.record)
     cdef size_t old_text = run.end - run.start
-    cdef char* record = _fitting_small(key, old_text + text, run.count + count)
+    cdef char* record = _fitting_small(key, old_text + text, run.count + count, True)
     cdef char* to = value_of(record)
     cdef unsigned char* sizes_to = <unsigned char*> to + old_text + text
     memmove(sizes_to + (count if left else 0), run.sizes, run.count)
@@ -357,7 +359,7 @@ cdef void drop_ends(Key* key, const Limits* limits, Py_ssize_t left, Py_ssize_t 
         end = read_before(&run, run.count - 1, end, &item)
     elif right:
         end = text_at(&run, run.count - right)
-    record = _fitting_small(key, end - start, count)
+    record = _fitting_small(key, end - start, count, False)
     if left or record != key.record:
         memmove(value_of(record), start, end - start)
     memmove(value_of(record) + (end - start), run.sizes + left, count)

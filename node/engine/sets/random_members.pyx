@@ -5,13 +5,14 @@ SPOP is propagated as an SREM of the popped members, or as DEL if its count took
 big set, a SUNIONSTORE follows, or a replica's set would take up to three times the memory.
 """
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport INT64_MAX, int64_t
 from libc.string cimport memset
 
 from node.engine.command cimport engine_handler
 from node.engine.core.counts cimport signed_count
 from node.engine.core.index cimport Cell, Index, add_new, close_index, open_index
 from node.engine.core.items cimport read_item, skip_item
+from node.engine.core.limits cimport Limits
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.random cimport below
@@ -123,6 +124,9 @@ cdef void _take_most(Request request, Key* key, int64_t count) noexcept nogil:
     cdef size_t size, left = set_length(key.record)
     cdef int64_t nth = 0
     cdef int kind
+    cdef Limits limits = request.db.small
+    if not is_big(key.record):  # it stays small, even if the limits have been lowered
+        limits.set_ints = limits.set_entries = limits.set_value = INT64_MAX
     memset(&rest, 0, sizeof(Draft))
     rest.has_args = not has_ints(key.record)
     open_cursor(&cursor, key.record)
@@ -131,11 +135,11 @@ cdef void _take_most(Request request, Key* key, int64_t count) noexcept nogil:
             _propagate(request, key, &member, nth, count)
             nth += 1
         else:
-            draft_member(&rest, &request.db.small, &member)
+            draft_member(&rest, &limits, &member)
         left -= 1
     if is_big(key.record):
         _propagate_rebuild(request, key)
-    kind = finish_draft(&rest, &request.db.small, &value, &size)
+    kind = finish_draft(&rest, &limits, &value, &size)
     become(key, kind, value, size)
     close_draft(&rest)
 

@@ -13,6 +13,7 @@ from libc.float cimport DBL_MAX
 from libc.math cimport M_PI, isfinite, log
 from libc.string cimport memcpy
 
+from node.engine.core.growth cimport grown_capacity
 from node.engine.core.memory cimport allocate, free
 from node.engine.sketches.value cimport (
     CENTROIDS, SUMMARY, Centroid, add_empty_parts, centroids_of, digest_capacity, digest_type, new_sketch, resize_part,
@@ -128,7 +129,7 @@ cdef void add_centroid(Digest* digest, double mean, double weight) noexcept nogi
         sort_centroids(digest)  # merging may have put a heavier centroid before a lighter one with the same mean
         digest.compressions += 1
     if digest.count * sizeof(Centroid) == digest.base.parts[CENTROIDS].size:
-        room = max(min(max(2 * digest.count, <size_t> FIRST_CENTROIDS), capacity), digest.count + 1)
+        room = max(min(max(grown_capacity(digest.count + 1, 1), <size_t> FIRST_CENTROIDS), capacity), digest.count + 1)
         resize_part(&digest.base, CENTROIDS, room * sizeof(Centroid))
     mean += 0.0  # turns -0 into 0, so that equal centroids are identical
     centroids_of(digest)[digest.count] = Centroid(mean, weight)

@@ -9,6 +9,7 @@ small neighbours are merged.
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove
 
+from node.engine.core.growth cimport grown_capacity
 from node.engine.core.memory cimport allocate, allocate_movable, defragmented, free, resized
 from node.engine.core.shadows cimport kept_copy, leave_part, share_part, unshared_part
 
@@ -197,7 +198,8 @@ cdef void _open(const Order* order, Chunk* chunk, uint32_t at) noexcept nogil:
         if 2 * chunk.first >= chunk.capacity:  # at least the front half is unused
             memcpy(chunk.memory, _entries(order, chunk), chunk.count * width)
         else:
-            capacity = min(chunk.count + (chunk.count >> 1) + FIRST_ENTRIES, <uint32_t> CHUNK_ENTRIES)
+            # At least a quarter is spare, or a sliding window would move at every addition
+            capacity = min(<uint32_t> grown_capacity(chunk.count + (chunk.count >> 2) + 1, 2), <uint32_t> CHUNK_ENTRIES)
             if chunk.first:
                 memmove(chunk.memory, _entries(order, chunk), chunk.count * width)
             if capacity > chunk.capacity:

@@ -24,6 +24,7 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.string cimport memcpy, memmove
 
 from node.engine.files.listpacks cimport FRAME_BYTES_MAX, LISTPACK_END, SHORT_MAX, put_bytes, write_number, write_text
+from node.engine.core.growth cimport grown_capacity
 from node.engine.core.memory cimport Progress, allocate, allocate_movable, defragmented, free, resized
 from node.engine.core.shadows cimport (
     Shadow, count_kept, expect_parts, free_part, register_shadow, shadow_of, share_part, unshared_part,
@@ -253,8 +254,7 @@ cdef void set_counts(Node* node, int64_t live, int64_t removed) noexcept nogil:
 cdef void _make_capacity(Node* node, size_t more) noexcept nogil:
     cdef size_t capacity = node.size + more
     if capacity > node.capacity:
-        if node.size:
-            capacity += capacity >> 2
+        capacity = grown_capacity(capacity, 4)
         node.pack = <char*> (allocate_movable(capacity) if node.pack == NULL else resized(node.pack, capacity))
         node.capacity = <uint32_t> capacity
 
@@ -287,7 +287,7 @@ cdef Node* _begin_node(
     cdef char* at
     cdef int arg
     node.pack, node.size, node.capacity = NULL, 0, 0
-    _make_capacity(node, 2 * _needed(text_bytes, count))
+    _make_capacity(node, _needed(text_bytes, count))
     at = write_number(write_number(write_number(node.pack + PACK_HEAD_BYTES, 0), 0), count // 2)
     for arg in range(0, count, 2):
         at = write_text(at, argv[arg], sizes[arg])

@@ -68,8 +68,9 @@ cdef void resize_string(BigString* string, size_t size) noexcept nogil:
     """Truncates the string, or pads it with zeros. Only afterwards may its bytes be changed."""
     if string.blob != NULL:
         _leave_blob(string, min(size, string.size))
-    if size > string.capacity or size < string.capacity // 2:
-        string.capacity = size + (size // SPARE_SHARE if size > string.size else 0)
+    cdef size_t capacity = edited_capacity(string.size, size)
+    if capacity > string.capacity or size < string.capacity // 2:
+        string.capacity = capacity
         string.start = <char*> resized(string.start, string.capacity)
     if size > string.size:
         memset(string.start + string.size, 0, size - string.size)

@@ -17,7 +17,9 @@ from node.engine.core.records cimport (
     value_of,
 )
 from node.engine.request cimport FOUND, MISSING, FAILED
-from node.engine.strings.big cimport SPARE_SHARE, BigString, big_string, blob_of, is_big_string, new_string, resize_string, string_in
+from node.engine.strings.big cimport (
+    BigString, big_string, blob_of, edited_capacity, is_big_string, new_string, resize_string, string_in,
+)
 from node.engine.strings.compressed cimport ALL, compress_entry, compress_loaded, compression_mode, context_of, is_compressed
 from node.engine.core.table cimport put_back, replace
 
@@ -111,7 +113,8 @@ cdef bint may_grow_string(Request request, const Key* key, size_t size) noexcept
     cdef size_t capacity = 0 if string == NULL else string.capacity
     if string != NULL and string.blob != NULL and is_shared(string.blob):  # the edit copies all of it
         size, capacity = max(size, string.size), 0
-    return size <= capacity or request.has_memory(size + size // SPARE_SHARE - capacity)
+    size = edited_capacity(0 if string == NULL else string.size, size)
+    return size <= capacity or request.has_memory(size - capacity)
 
 
 # Storing

@@ -16,6 +16,7 @@ Source: Pelkonen et al., "Gorilla: A Fast, Scalable, In-Memory Time Series Datab
 
 from libc.string cimport memcpy, memset
 
+from node.engine.core.growth cimport grown_capacity
 from node.engine.core.memory cimport allocate_movable, free, resized
 
 
@@ -81,7 +82,7 @@ cdef bint _make_room(Chunk** chunk, size_t bits) noexcept nogil:
     if needed > chunk[0].size:
         return False
     if needed > before:
-        chunk[0].capacity = <uint32_t> min(needed + needed // 2, <size_t> chunk[0].size)
+        chunk[0].capacity = <uint32_t> min(grown_capacity(needed, 2), <size_t> chunk[0].size)
         chunk[0] = <Chunk*> resized(chunk[0], chunk_memory(chunk[0]))
         memset(stream_of(chunk[0]) + before + PADDING_BYTES, 0, chunk[0].capacity - before)
     return True

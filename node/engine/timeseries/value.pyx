@@ -168,12 +168,12 @@ cdef void _drop_chunks(Series* series, size_t first, size_t end) noexcept nogil:
         series.chunk_count -= end - first
 
 
-cdef size_t _encode(Series* series, size_t index, const Sample* samples, size_t count, size_t each) noexcept nogil:
+cdef size_t _encode(Series* series, size_t index, const Sample* samples, size_t count, size_t each, size_t chunk_bytes) noexcept nogil:
     """Inserts chunks of up to `each` samples at `index`; returns the index after them."""
     cdef size_t at = 0
     cdef Chunk* chunk
     while at < count:
-        chunk = new_chunk(samples[at], series.settings.chunk_bytes, series.settings.is_plain)
+        chunk = new_chunk(samples[at], chunk_bytes, series.settings.is_plain)
         at += 1
         while at < count and chunk.count < each and append_sample(&chunk, samples[at]):
             at += 1
@@ -184,10 +184,11 @@ cdef size_t _encode(Series* series, size_t index, const Sample* samples, size_t 
 
 cdef void _replace_chunk(Series* series, size_t index, const Sample* samples, size_t count) noexcept nogil:
     """A chunk that overflows is split in the middle, so that more late samples do not get a chunk each."""
+    cdef size_t chunk_bytes = max(<size_t> series.settings.chunk_bytes, series.chunks[index].size)  # TS.ALTER may have lowered it
     _drop_chunks(series, index, index + 1)
-    if _encode(series, index, samples, count, count) == index + 2:
+    if _encode(series, index, samples, count, count, chunk_bytes) == index + 2:
         _drop_chunks(series, index, index + 2)
-        _encode(series, index, samples, count, (count + 1) // 2)
+        _encode(series, index, samples, count, (count + 1) // 2, chunk_bytes)
 
 
 cdef Sample* _decoded(const Chunk* chunk, size_t spare) noexcept nogil:
@@ -257,7 +258,7 @@ cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
     if series.chunk_count and append_sample(&series.chunks[series.chunk_count - 1], sample):
         series.count += 1
     else:
-        _encode(series, series.chunk_count, &sample, 1, 1)
+        _encode(series, series.chunk_count, &sample, 1, 1, series.settings.chunk_bytes)
     if series.settings.retention and series.chunks[0].tail.time < oldest_time(series):
         _drop_chunks(series, 0, chunk_from(series, oldest_time(series)))
     return True

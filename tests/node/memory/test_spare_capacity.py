@@ -45,3 +45,22 @@ def test_deleting_a_sample_adds_only_its_gap(client, encoding):
     assert size(client, "b") <= before + 4
     client.call("TS.ADD", "b", 150_000, 1)
     assert client.call("TS.RANGE", "b", 6000, "+")[:-1] == client.call("TS.RANGE", "a", 6000, "+")
+
+
+@pytest.mark.parametrize("encoding", ["COMPRESSED", "UNCOMPRESSED"])
+def test_deleting_a_sample_does_not_apply_a_lowered_chunk_size(client, encoding):
+    client.call("TS.CREATE", "a", "ENCODING", encoding)
+    client.call("TS.MADD", *(each for number in range(400) for each in ("a", number * 1000, number / 7)))
+    client.call("TS.ALTER", "a", "CHUNK_SIZE", 128)
+    before = size(client, "a")
+    assert client.call("TS.DEL", "a", 0, 0) == 1
+    assert size(client, "a") <= before
+
+
+@pytest.mark.parametrize("prefix", ["", "member"])
+def test_popping_does_not_apply_lowered_limits(client, prefix):
+    client.call("SADD", "a", *(f"{prefix}{number}" for number in range(100)))
+    client.call("CONFIG", "SET", "set-max-intset-entries", 8, "set-max-listpack-entries", 8)
+    before = size(client, "a")
+    assert len(client.call("SPOP", "a", 15)) == 15
+    assert size(client, "a") < before
