@@ -25,9 +25,10 @@ from ctl.execute.settings import readable_settings
 from ctl.execute.steady_time import steady_ms
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
 from ctl.inspection import PAUSE_USER
-from ctl.plan.capacity import NEARLY_FULL, Capacity
+from ctl.plan.capacity import Capacity
 from ctl.plan.clocks import TOLERANCE_MS
 from ctl.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
+from ctl.plan.read_room import is_evicting
 from ctl.plan.rolling import FormerSettings, FormerUsers
 from ctl.plan.users import Users, shared
 from ctl.snapshot import Address, Member, NodeView, lasting_keys, server_name
@@ -179,9 +180,7 @@ async def require_latest_file(
 
 
 def _may_have_evicted(view: NodeView, former: Mapping[str, str]) -> bool:
-    capacities = (Capacity.of(view.address, info) for info in (former, view.info))
-    is_full = any(each.evicts and each.used_bytes >= NEARLY_FULL * each.limit_bytes for each in capacities)
-    return is_full or int(view.info.get("evicted_keys", 0)) > 0
+    return is_evicting(view.address, former) or int(view.info.get("evicted_keys", 0)) > 0
 
 
 def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool = False) -> str:

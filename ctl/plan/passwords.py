@@ -314,6 +314,8 @@ class ClientIdentity(NamedTuple):
     def of(cls, line: str) -> ClientIdentity:
         fields = _fields(line)
         name = fields.get("name") or fields.get("lib-name") or "a client"
+        if name.startswith("shoal-ctl:"):  # its topic is followed by an encoded status
+            name = ":".join(name.split(":")[:2])
         return cls(name, fields.get("addr", "").rpartition(":")[0])
 
 

@@ -18,6 +18,14 @@ from ctl.text import count
 NOTIFICATION_BYTES = 32 << 20  # the default output limit of a subscriber
 EVICTED = "It had room before, so ctl's reading may be the cause. Raise maxmemory there."
 _FULL_WITHIN_BYTES = 256 << 10
+_FULL_FOR_S = 2  # INFO is late to count a reply as a client's memory
+
+
+def is_evicting(node: Address, info: Mapping[str, str]) -> bool:
+    """Whether the node is a nearly full cache that has evicted before."""
+    capacity = Capacity.of(node, info)
+    is_full = capacity.evicts and capacity.used_bytes >= NEARLY_FULL * capacity.limit_bytes
+    return is_full and int(info.get("evicted_keys", 0)) > 0
 
 
 def room_bytes(node: Address, info: Mapping[str, str]) -> int | None:
@@ -26,8 +34,12 @@ def room_bytes(node: Address, info: Mapping[str, str]) -> int | None:
     if not capacity.evicts or exempts_buffers(info) or info.get("role") == "slave":
         return None
     free_bytes = capacity.limit_bytes - capacity.used_bytes
-    hovers = int(info.get("evicted_keys", 0)) and capacity.used_bytes >= NEARLY_FULL * capacity.limit_bytes
-    return None if hovers or free_bytes < _FULL_WITHIN_BYTES else free_bytes
+    return None if is_evicting(node, info) or free_bytes < _FULL_WITHIN_BYTES else free_bytes
+
+
+def reply_bytes(size_bytes: int) -> int:
+    """The allocator rounds a large reply up by as much as a quarter."""
+    return size_bytes + size_bytes // 4
 
 
 def read_risks(node: Address, info: Mapping[str, str], what: str, size_bytes: int, remedy: str) -> list[str]:
@@ -50,31 +62,35 @@ def notification_risks(node: Address, info: Mapping[str, str]) -> list[str]:
 
 
 class Evictions(NamedTuple):
-    """Those between two replies to INFO. It `was_filled` by its clients at a look between them."""
+    """Those between two replies to INFO. `earlier_count` more were caused by clients before that."""
 
     node: Address
     before: Mapping[str, str]
     after: Mapping[str, str]
-    was_filled: bool = False
+    earlier_count: int = 0
+    full_since_s: int | None = None  # by the node's uptime
 
     def until(self, info: Mapping[str, str]) -> Evictions:
-        """The same up to a later look. A reset of the statistics starts them anew."""
-        later = self._replace(after=info, was_filled=self.key_count > 0 and not self.losses)
-        return Evictions(self.node, info, info) if later.key_count < 0 else later
+        """The same up to a later look. A cache that its clients keep full is judged anew from then on."""
+        later = self._replace(after=info, full_since_s=None)
+        evicted, now_s = later._growth("evicted_keys"), int(info.get("uptime_in_seconds", 0))
+        if evicted >= 0 and room_bytes(self.node, self.before) is not None:
+            if not evicted or later.losses:
+                return later
+            since_s = now_s if self.full_since_s is None else self.full_since_s
+            if now_s - since_s < _FULL_FOR_S:
+                return later._replace(full_since_s=since_s)
+        return Evictions(self.node, info, info, max(later.key_count, self.key_count))
 
     @property
     def key_count(self) -> int:
-        """Negative after a reset of the statistics."""
-        return self._growth("evicted_keys")
+        return self.earlier_count + self._growth("evicted_keys")
 
     @property
     def losses(self) -> dict[str, str]:
         """What was lost and why; empty if the node's own clients explain the evictions."""
-        if (
-            self.key_count <= 0
-            or self.was_filled
-            or (had_bytes := room_bytes(self.node, self.before)) is None
-        ):
+        evicted = self._growth("evicted_keys")  # negative after a reset of the statistics
+        if evicted <= 0 or (had_bytes := room_bytes(self.node, self.before)) is None:
             return {}
         now = Capacity.of(self.node, self.after)
         has_bytes = now.limit_bytes - now.used_bytes + max(self._growth("mem_clients_normal"), 0)
@@ -82,7 +98,7 @@ class Evictions(NamedTuple):
             has_bytes += self._growth("mem_replication_backlog")
         if now.evicts and has_bytes < min(had_bytes / 2, (1 - NEARLY_FULL) * now.limit_bytes):
             return {}
-        return {f"up to {count(self.key_count, 'key')} that {self.node} evicted meanwhile": EVICTED}
+        return {f"up to {count(evicted, 'key')} that {self.node} evicted meanwhile": EVICTED}
 
     def _growth(self, name: str) -> int:
         return int(self.after.get(name, 0)) - int(self.before.get(name, 0))

@@ -10,7 +10,7 @@ from trio.lowlevel import checkpoint
 from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore.preconditions import require_commands, require_writes
 from ctl.backup.execute.restore.run import databases_of
-from ctl.backup.plan.backup import opened, unelected
+from ctl.backup.plan.backup import opened
 from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.plan.stream import CommandInfo
 from ctl.errors import CtlError, UnreachableError
@@ -24,7 +24,7 @@ from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.leftovers import check_leftovers, imported_keys, leftover_definitions
 from ctl.importing.execute.notifications import check_notifications
 from ctl.importing.execute.optional_types import count_rare
-from ctl.importing.execute.run import ImportOptions
+from ctl.importing.execute.run import ImportOptions, require_elected
 from ctl.importing.execute.source import LiveSource
 from ctl.importing.execute.source_room import eviction_risks
 from ctl.importing.execute.target import refusing_transactions
@@ -79,10 +79,7 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
                     "source and target are the same cluster",
                     "The argument is the source. Name the target with --addr or --dir.",
                 )
-            if waiting := unelected(origin.snapshot):
-                raise PlanError(
-                    waiting[0], "Bring its shard back first. `ctl cluster backup` saves what it has now."
-                )
+            require_elected(origin.snapshot)
         table: dict[bytes, CommandInfo] = {}
         if origin.rare:
             table = await commands_of(fleet, snapshot.views[0].address)

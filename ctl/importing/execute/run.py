@@ -26,7 +26,7 @@ from ctl.backup.execute.restore.run import (
     target_of,
 )
 from ctl.backup.execute.take import TransferMeter
-from ctl.backup.plan.backup import OwnedKeyFilter, TransferProgress, changed, choose_sources
+from ctl.backup.plan.backup import OwnedKeyFilter, TransferProgress, changed, choose_sources, unelected
 from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
@@ -165,10 +165,19 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
 
 
 async def require_same_server(order: ImportOptions, origin: DataSource) -> None:
-    """Raises CtlError if a standalone source's address now leads to a server with another history."""
+    """Raises CtlError if a standalone source now has another history, or a durable one waits."""
+    if origin.snapshot is not None:
+        async with Fleet(order.credentials) as fleet:
+            require_elected(await gather(fleet, origin.nodes))
     if origin.node and origin.server_ids:
         now = await inspect_server(order, origin.node)
         Pin(origin.server_ids).require(str(origin.node), [Answer(now.server_ids)], "server")
+
+
+def require_elected(source: ClusterSnapshot) -> None:
+    """Raises PlanError if a durable shard waits for its election."""
+    if waiting := unelected(source):
+        raise PlanError(waiting[0], "Bring its shard back first. `ctl cluster backup` saves what it has now.")
 
 
 def _cluster(node: Address, snapshot: ClusterSnapshot, *, closed: bool) -> DataSource:
@@ -343,10 +352,11 @@ class ShiftingCutter(Cutter):
 
 
 async def unmoved(fleet: Fleet, origin: DataSource) -> None:
-    """Raises CtlError if slots of a source cluster have changed owner meanwhile."""
+    """Raises CtlError if slots of a source cluster have changed owner meanwhile, or their shard waits."""
     if origin.snapshot is None:
         return
     after = await gather(fleet, origin.nodes)
+    require_elected(after)
     if (why := changed(origin.snapshot, after)) is not None:
         raise CtlError(
             f"the source's slot map changed: {why}; keys may be missing", "Import again with --replace."

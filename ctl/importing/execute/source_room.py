@@ -14,7 +14,7 @@ from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.execute.scan import Scan
 from ctl.importing.execute.run import SCAN_KEYS, ImportOptions
-from ctl.plan.read_room import backlog_risks, notification_risks, read_risks, room_bytes
+from ctl.plan.read_room import backlog_risks, notification_risks, read_risks, reply_bytes, room_bytes
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import databases_to_scan
 from ctl.text import name_of
@@ -34,7 +34,7 @@ async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Add
         elif order.follows:
             risks.extend(notification_risks(node, info))
         free_bytes = room_bytes(node, info)
-        if order.mode != "copy" and free_bytes and free_bytes < int(info.get("used_memory", 0)):
+        if order.mode != "copy" and free_bytes and free_bytes < reply_bytes(int(info.get("used_memory", 0))):
             risks.extend(await _value_risks(fleet, order, node, info))
 
     await concurrently(partial(one, node) for node in nodes)
@@ -57,7 +57,7 @@ async def _value_risks(
         return read_risks(
             node, info, "values of unknown size", int(info["used_memory"]), "allow MEMORY USAGE."
         )
-    return read_risks(node, info, f"a DUMP of {name_of(key)!r}", size_bytes, _LEAVE_OUT)
+    return read_risks(node, info, f"a DUMP of {name_of(key)!r}", reply_bytes(size_bytes), _LEAVE_OUT)
 
 
 async def _largest_value(

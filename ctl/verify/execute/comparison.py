@@ -32,6 +32,7 @@ from ctl.snapshot import Address, keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.text import name_of
 from ctl.verify.execute.content import content_of
+from ctl.verify.execute.oversized import is_oversized
 from ctl.verify.execute.reading import (
     State,
     ask_keys,
@@ -116,6 +117,7 @@ class Comparison:
     indexes: list[bytes] = field(default_factory=list, init=False)
     _is_idle: bool = field(default=True, init=False)
     _chunk: list[Location] = field(default_factory=list, init=False)
+    _oversized: set[Location] = field(default_factory=set, init=False)
     _suspects: dict[Location, _SuspectKey] = field(default_factory=dict, init=False)
     _undecided: dict[Location, Difference] = field(default_factory=dict, init=False)
 
@@ -247,13 +249,7 @@ class Comparison:
         batches = []
         for db in {db for db, _ in locations}:
             keys = [key for its_db, key in locations if its_db == db]
-            sides = (self.source, db), (self.copy, self.selection.target_db(db) or 0)
-            split, oversized = await in_batches(sides, keys)
-            if oversized and self.skips_oversized:
-                why = "reading it may evict keys, unless you raise maxmemory"
-                self.report.unread += [f"key {name_of(key)!r}: {why}" for key in sorted(oversized)]
-                split = [[key for key in batch if key not in oversized] for batch in split]
-            batches += [(db, batch) for batch in split if batch]
+            batches += [(db, batch) for batch in await self._batches(db, keys)]
         while True:
             was_idle, writes = self._is_idle, await self._writes()
             first_reads = [None if was_idle else await self._fingerprints(*batch) for batch in batches]
@@ -267,6 +263,24 @@ class Comparison:
                 self.report.tolerated.update(tolerated)
                 return suspects
 
+    async def _batches(self, db: int, keys: list[bytes]) -> list[list[bytes]]:
+        """Each oversized value has one of its own."""
+        sides = (self.source, db), (self.copy, self.selection.target_db(db) or 0)
+        batches, large = await in_batches(sides, keys)
+        for key in sorted(large) if self.skips_oversized else ():
+            if (db, key) not in self._oversized and await is_oversized(sides, key):
+                self._oversized.add((db, key))
+                why = "reading its value may evict keys, unless you raise maxmemory"
+                self.report.unread.append(f"key {name_of(key)!r}: {why}")
+        if not self._oversized:
+            return batches
+        others = ([key for key in batch if (db, key) not in self._oversized] for batch in batches)
+        return [*filter(None, others), *([key] for key in keys if (db, key) in self._oversized)]
+
+    async def _states(self, side: ServerReader, db: int, keys: list[bytes]) -> list[State]:
+        its_db = db if side is self.source else self.selection.target_db(db) or 0
+        return await read_states(side, its_db, keys, as_outlines=(db, keys[0]) in self._oversized)
+
     async def _writes(self) -> list[str | None] | None:
         """Counters of which one changes with any write to the source; None if it does not report them."""
         counters = [
@@ -275,7 +289,7 @@ class Comparison:
         return None if None in counters else counters
 
     async def _fingerprints(self, db: int, keys: list[bytes]) -> list[int]:
-        return list(map(self._fingerprint, await read_states(self.source, db, keys)))
+        return list(map(self._fingerprint, await self._states(self.source, db, keys)))
 
     def _fingerprint(self, state: State) -> int:
         """Changes when the key does. A consumer that merely polls changes a stream's payload too."""
@@ -287,8 +301,8 @@ class Comparison:
     async def _compare_batch(
         self, db: int, keys: list[bytes], first_read: list[int] | None, tolerated: list[str]
     ) -> dict[Location, _SuspectKey]:
-        copies = await read_states(self.copy, self.selection.target_db(db) or 0, keys)
-        originals = await read_states(self.source, db, keys)
+        copies = await self._states(self.copy, db, keys)
+        originals = await self._states(self.source, db, keys)
         suspects = {}
         for at, (original, copy) in enumerate(zip(originals, copies, strict=True)):
             is_stable = first_read is None or first_read[at] == self._fingerprint(original)

@@ -19,10 +19,11 @@ from ctl.execute.definitions import (
     synonyms_in,
 )
 from ctl.execute.dump_batches import ReplyRoom, exact_usages, reply_room
-from ctl.plan.read_room import room_bytes
+from ctl.plan.read_room import reply_bytes, room_bytes
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
+from ctl.verify.execute.oversized import read_outline
 from ctl.verify.execute.side import Command, ServerReader, errors_in, refusal
 from ctl.verify.plan import Definitions, Subject, ValueSummary
 from node.formats.rdb.foreign import MODULE, kind_of
@@ -58,7 +59,7 @@ async def in_batches(
 ) -> tuple[list[list[bytes]], set[bytes]]:
     """Splits keys so that their values strain neither ctl's memory nor a side's. Each side has its database.
 
-    Also returns the keys that alone exceed a node's room. Unless a side may evict, the first one's sampled
+    Also returns the keys that may exceed a node's room. Unless a side may evict, the first one's sampled
     sizes suffice.
     """
     reads = [
@@ -86,16 +87,24 @@ async def in_batches(
         batches += (room or ReplyRoom()).split(some, *columns)
         for sizes in columns if room and free_bytes else ():
             pairs = zip(some, sizes, strict=True)
-            oversized.update(key for key, size in pairs if type(size) is int and size > free_bytes)
+            oversized.update(
+                key for key, size in pairs if type(size) is int and reply_bytes(size) > free_bytes
+            )
     return batches, oversized
 
 
-async def read_states(side: ServerReader, db: int, keys: Sequence[bytes]) -> list[State]:
+async def read_states(
+    side: ServerReader, db: int, keys: Sequence[bytes], *, as_outlines: bool = False
+) -> list[State]:
     if not await side.has_database(db):
         return [ABSENT] * len(keys)
-    values, expiries = await ask_keys(side, db, ["DUMP", side.expiry_command], keys)
+    values, expiries = await ask_keys(
+        side, db, ["TYPE" if as_outlines else "DUMP", side.expiry_command], keys
+    )
     if not side.has_expiretime:
         expiries = [ms if ms < 0 else side.now_ms + ms for ms in expiries]
+    if as_outlines:
+        return [(await read_outline(side, db, key), ms) for key, ms in zip(keys, expiries, strict=True)]
     series = [at for at, value in enumerate(values) if value and value[0] == MODULE and _is_series(value)]
     for start in range(0, len(series), _SERIES_PER_BATCH):
         some = series[start : start + _SERIES_PER_BATCH]

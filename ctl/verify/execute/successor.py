@@ -65,12 +65,9 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
                 raise
             await caught_up()  # a node that still answers may have hung up on a large reply
             doubt = error.text.rstrip(".")
-            is_partial = True
-        else:
-            doubt = next(iter(report.evicted + report.unread), doubt).rstrip(".")
-            is_partial = bool(report.unread)
-        if is_partial and not report.differences and (lacking := await _lacking_keys(source, copy)):
-            return ReplicaVerdict(lacking, doubt)
+            if not report.differences and (lacking := await _lacking_keys(source, copy)):
+                return ReplicaVerdict(lacking, doubt)
+    doubt = "; ".join(filter(None, [doubt, *report.unread[:1], *report.evicted])).rstrip(".")
     if report.undecided:
         doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"
     found = [each for each in report.differences if each.subject in ("key", "library")]

@@ -166,3 +166,14 @@ def test_a_cache_may_evict_the_marker(upgrade: Upgrade, port: int) -> None:
     cli = f"{program('redis-cli')} -p {port}"
     overfill = f"until {cli} SETRANGE large 9000000 x | grep OOM; do :; done; {cli} DEL large"
     assert "only its key counts" in upgrade("", overfill, status=0)
+
+
+def test_a_nearly_full_node_that_evicts_nothing_needs_the_marker(
+    ctl: Any, upgrade: Upgrade, port: int
+) -> None:
+    home = ctl.directory / str(port)
+    send(port, "SETRANGE large 40000000 x", "SAVE")
+    limit_bytes = send(port, "INFO")["used_memory"] + (3 << 20)
+    send(port, f"CONFIG SET maxmemory {limit_bytes} maxmemory-policy volatile-lru", "CONFIG REWRITE")
+    (home / "dump.rdb").rename(home / "old.rdb")
+    assert "its latest data file" in upgrade(f"$(mv {home}/old.rdb {home}/dump.rdb)")

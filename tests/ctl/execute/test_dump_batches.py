@@ -85,10 +85,12 @@ def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Ser
     assert full.call("DEL", "absent") == 0  # it accepts writes
 
 
-def test_a_comparison_reports_its_evictions(run: Callable[..., str], full: Server) -> None:
+def test_a_comparison_reports_its_evictions(ctl: Any, run: Callable[..., str], full: Server) -> None:
     add_large_value(full)
     assert "evict" not in run("import", "--yes")
     assert "not compared: key 'large'" in run("verify", status=1)
+    send(ctl.cluster.nodes[0].port, "APPEND large x")
+    assert "string of length 8,000,002" in run("verify", status=1)
     assert full.call("DBSIZE") == 101
     full.call("ACL", "SETUSER", "default", "-memory")
     assert "evicted meanwhile" in run("verify", "--ignore-extra", status=1)
@@ -98,7 +100,11 @@ def test_a_replica_is_compared_without_a_value_above_the_room(ctl: Any, tmp_path
     with Cluster(shards=1, replicas=1, server=program("redis-server")) as cluster:
         primary, replica = cluster.nodes
         add_large_value(primary)
+        wait_until(lambda: replica.call("DBSIZE"))
         primary.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        primary.call("CONFIG", "SET", "rdbcompression", "yes")
+        ctl("verify", "--addr", primary.address)  # the replica shows that the payload is small
+        primary.call("CONFIG", "SET", "rdbcompression", "no")
         for verb in (("backup", str(tmp_path / "b"), "--from-replicas"), ("failover", replica.address)):
             assert "'large'" in ctl(*verb, "--addr", primary.address)
         assert replica.call("EXISTS", "large")

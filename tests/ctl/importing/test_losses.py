@@ -357,9 +357,9 @@ def test_a_key_that_keeps_changing_hides_no_flush_from_a_live_import(
         os.kill(os.getpid(), signal.SIGINT)
         await follow(*arguments)
 
-    async def after_a_write(*arguments: Any) -> Any:
+    async def after_a_write(*arguments: Any, **options: Any) -> Any:
         run(source, "INCR count")
-        return await read(*arguments)
+        return await read(*arguments, **options)
 
     run(source, "SET count 1000")
     monkeypatch.setattr(live.SyncSession, "_follow_until_stopped", flushed_and_stopped)
