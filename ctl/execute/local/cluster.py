@@ -667,6 +667,8 @@ def remove(cluster: LocalCluster) -> None:
     try:
         for node in cluster.nodes:
             remove_tree(cluster.node_directory(node))
+        for kept in cluster.directory.glob("kept-????????T??????.??????-*"):
+            (shutil.rmtree if kept.is_dir() else os.unlink)(kept)
         shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)
         for bundle in (cluster.directory / AUTHORITIES, *cluster.directory.glob(f"plan-*-{AUTHORITIES}")):
             bundle.unlink(missing_ok=True)

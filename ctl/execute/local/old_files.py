@@ -23,6 +23,8 @@ from __future__ import annotations
 
 import math
 import re
+import shutil
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -198,14 +200,39 @@ async def require_spare_files(
 ) -> None:
     """Raises CtlError if the node to delete is a crashed replica that is ahead of its primary. If that is not
     known, its data is kept in the primary's directory. A mere check has no `on_event`, and keeps nothing.
+
+    The copies that were kept in the node's own directory go to the cluster's.
     """
     cluster = load(cluster.directory) or cluster
     for node in (n for n in cluster.nodes if cluster.address(n) == address and cluster.has_files(n)):
-        if node.running or node.is_stopped or final_position(cluster, node):
+        is_given_up = not node.running and (node.is_stopped or final_position(cluster, node))
+        primary = None
+        if not (node.running or is_given_up):
+            primary = (await require_current_files(cluster, [node], fleet)).get(node)
+        if on_event is None:
             continue
-        if (primary := (await require_current_files(cluster, [node], fleet)).get(node)) and on_event:
+        if not (primary or is_given_up or await info_of(cluster, node, fleet)):
+            primary = await _restarted_primary(cluster, node, fleet)
+        if primary:
             kept = keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.node_directory(primary))
             on_event(_kept_note(node, kept))
+        for kept in sorted(cluster.node_directory(node).glob("kept-*")):
+            try:
+                on_event(Note(f"The copy {kept} is now {shutil.move(kept, cluster.directory)}."))
+            except OSError as error:
+                raise CtlError(f"cannot move {kept} out of its node's directory: {error}") from error
+
+
+async def _restarted_primary(cluster: LocalCluster, replica: LocalNode, fleet: Fleet) -> LocalNode | None:
+    """Its primary, if that has started since the replica last wrote its file, and may lack some of it."""
+    name, own = await _primary_name(cluster, replica, fleet), _file_data(cluster, replica)
+    for primary in cluster.servers if name else ():
+        if name == (str(primary.port) if cluster.watched else cluster.node_id(primary)):
+            uptime_s = int((await info_of(cluster, primary, fleet)).get("uptime_in_seconds", 0))
+            has_restarted = time.time() - uptime_s + 1 >= own.at_s
+            if has_restarted and not (await _data(cluster, primary, fleet)).contains(own):
+                return primary
+    return None
 
 
 def _doubt(replica: LocalNode) -> str:
@@ -350,6 +377,10 @@ async def _data(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> _Data:
     if info.get("loading") == "0":
         offset = int(info.get("slave_repl_offset") or info["master_repl_offset"])
         return _Data(offset, math.inf, sum(keys_by_database(info).values()), _history(info), is_complete=True)
+    return _file_data(cluster, node)
+
+
+def _file_data(cluster: LocalCluster, node: LocalNode) -> _Data:
     kind, path = loaded_path(cluster.conf_path(node))
     history = _history(final) if (final := final_position(cluster, node)) else ()
     with suppress(OSError):

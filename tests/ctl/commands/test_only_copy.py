@@ -11,10 +11,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 from redis import Redis
 
+from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local import old_files
+from ctl.execute.local.node_files import keep_copy
 from gossip.slots import key_slot
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
@@ -525,3 +528,32 @@ def test_nothing_is_claimed_about_a_silent_primary(ctl: Any, create: Create) -> 
     port = create(2, 0)
     ctl("stop", str(port + 1))
     assert f"{port + 1} does not answer, and may have open slots" in ctl("resume")
+
+
+def test_a_kept_copy_outlasts_its_node_but_not_the_cluster(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    send(port + 1, "SAVE")
+    name = keep_copy(ctl.directory / str(port + 1) / "dump.rdb").name
+    ctl("remove-node", str(port + 1), "--yes")
+    assert (ctl.directory / name).exists()
+    ctl("destroy", "--yes")
+    assert not (ctl.directory / name).exists()
+
+
+def test_a_removal_keeps_the_aof_of_a_durable_replica_that_its_primary_may_lack(
+    ctl: Any, create: Create
+) -> None:
+    port = create(2, 1, "--durable", "--witness")
+    send(port, "SET b confirmed")
+    cluster, notes = ctl.cluster, []
+    for node in cluster.nodes[1::-1]:
+        os.kill(node.process.pid, signal.SIGKILL)
+    wait_until(lambda: not any(node.running for node in cluster.nodes[:2]))
+
+    async def prepare_removal() -> None:
+        async with Fleet(cluster.credentials) as fleet:
+            await old_files.require_spare_files(cluster, cluster.addresses[1], fleet, notes.append)
+
+    trio.run(prepare_removal)
+    assert "is kept as" in notes[0].text
+    assert any(b"confirmed" in file.read_bytes() for file in ctl.directory.glob(f"{port}/kept-*/*"))
