@@ -134,7 +134,7 @@ class Compression:
         else:
             self._mode, self._is_pressed, self._changes_seen = Mode.OFF, False, -1
             self._cycle = self._rescue_bytes = None
-        self._has_been_on |= bool(self._mode)
+        self._has_been_on |= self.is_on
         set_mode(self._mode, len(self._databases))
 
     # Hints. The first two methods are those of `node.persistence.snapshot.AuxData`.
@@ -179,6 +179,10 @@ class Compression:
         return self._is_borrowed and is_done and not self._is_indexing()
 
     # For eviction
+
+    @property
+    def is_on(self) -> bool:
+        return bool(self._mode)
 
     @property
     def needs_main_thread(self) -> bool:

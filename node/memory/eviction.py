@@ -596,7 +596,8 @@ class Eviction:
         It gives up if memory grows meanwhile.
         """
         until_bytes = max(self._over_bytes(self.not_counted_bytes()), 0) + self._growth_bytes()
-        passes = 2 if templates.usage()[0] else 1
+        compresses = self._compression.is_on or self._config[directives.LIST_COMPRESS_DEPTH] > 0
+        passes = 2 if templates.usage()[0] else int(compresses or self._evicts)
         walked: list[int] = []
         while walked != (contents := [id(each.slots) for each in self._databases]):  # SWAPDB changes them
             walked = contents

@@ -549,6 +549,12 @@ SHRINKING = {
     ],
     "sets": [("SADD", *range(100), bytes(100)), ("SREM", bytes(100)), ("EXPIRE", 9999)],
     "sorted sets": [("ZADD", *range(100), 0, bytes(100)), ("ZREM", bytes(100))],
+    "capped lists": [
+        ("LPUSH", *[bytes(200)] * 70),
+        ("LTRIM", 0, 34),
+        ("LPUSH", bytes(200)),
+        ("LTRIM", 3, 34),
+    ],
     "JSON": [("JSON.SET", "$", str([1 if number % 63 else 2**40 for number in range(2000)]))],
 }
 
@@ -568,3 +574,12 @@ def test_a_promoted_replica_takes_the_encodings_that_a_load_would(kind: str) -> 
         limit_bytes = counted_bytes(at_rest(primary)) + (1 << 20)
         replica.config_set("maxmemory", limit_bytes, "maxmemory-policy", "allkeys-random")
         assert_promotion_evicts_nothing(replica, primary)
+
+
+def test_a_restarted_node_that_cannot_evict_refuses_a_write_above_its_limit() -> None:
+    with Node(config={"maxmemory": "20mb"}) as node:
+        node.call("MSET", *range(100_000))
+        node.call("SAVE")
+        node.restart()
+        with connect(node) as client, pytest.raises(redis.OutOfMemoryError):
+            client.set("long", bytes(30 << 20))

@@ -259,7 +259,7 @@ cdef bint _load(Input* data, int version, const Limits* _limits, Loaded* value) 
             value.kind = SMALL_DOCUMENT
             append(&value.bytes, parser.items.start, parser.items.size)
         else:
-            value.kind = VALUE
+            value.kind, document.smallest_bytes = VALUE, <uint32_t> document.head.type.bytes(&document.head, 0)
             append(&value.bytes, &document, sizeof(document))
         parser.items.size = 0
     close_parser(&parser)

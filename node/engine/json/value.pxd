@@ -15,7 +15,8 @@ cdef enum:
 cdef struct Document:
     Value head
     char* root  # an item
-    size_t size
+    uint32_t size
+    uint32_t smallest_bytes  # its memory when it was last known to have its smallest layout
 
 
 cdef struct Route:  # where a value is in a document

@@ -31,7 +31,8 @@ cdef enum:
 cdef Document* _new_document(const char* item, size_t size) noexcept nogil:
     cdef Document* document = <Document*> allocate(sizeof(Document))
     document.head.type, document.head.owners = &json_type, 1
-    document.root, document.size = <char*> memcpy(take_block(size), item, size), size
+    document.root, document.size = <char*> memcpy(take_block(size), item, size), <uint32_t> size
+    document.smallest_bytes = 0
     return document
 
 

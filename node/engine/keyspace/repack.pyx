@@ -6,7 +6,7 @@ whether such a hash finds its template depends on timing, edited strings and the
 has shrunk keeps its table, and only a load gives a JSON document its smallest layout.
 """
 
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from node.engine.core.buffer cimport Buffer, close
@@ -26,10 +26,10 @@ from node.engine.files.value cimport Content, close_loaded, close_saving, load_v
 from node.engine.hashes.packed cimport PLAIN_HEAD_BYTES, packed_count
 from node.engine.hashes.restored cimport is_plain_hash, take_template
 from node.engine.hashes.value cimport hash_type
-from node.engine.json.value cimport json_type
+from node.engine.json.value cimport Document, json_type
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.slots cimport SLOTS, table_at
-from node.engine.lists.chunks cimport BigList, compress_ends, push_item
+from node.engine.lists.chunks cimport BigList, compress_ends, fit_ends, push_item
 from node.engine.lists.runs cimport Item
 from node.engine.lists.value cimport Cursor, big_list, finish_list, is_list, list_length, new_list, next_item, open_cursor
 from node.engine.sets.value cimport set_type
@@ -40,7 +40,9 @@ from node.engine.zsets.value cimport zset_type
 cdef enum:
     SLICE_KEYS = 8192
     HASH_WEIGHT = 32  # a plain hash counts as so many keys
+    LIST_WEIGHT = 32
     BYTES_PER_KEY = 16  # compressing so many counts as one key
+    JSON_WEIGHT = 16  # reloading a byte costs so many times as much
     LIST_ENDS_BYTES = 32768
 
 
@@ -82,10 +84,17 @@ cdef class RepackWalk:
         elif self._db.small.list_depth and is_list(record):
             size = <size_t> LIST_ENDS_BYTES if record[0] & KIND == VALUE else value_bytes(record)
             _compress_list(entry, &self._db.small)
+        elif is_list(record) and is_big(record) and big_list(record).head.owners == 1:
+            fit_ends(big_list(record))
+            return LIST_WEIGHT
         elif _may_shrink(record, &self._db.small) and not is_pending(table, entry):  # a snapshot may be halfway through it
             size = big_bytes(record)
             if size <= LONG_BYTES:
+                is_json = big_value(record).type == &json_type
+                if is_json:
+                    (<Document*> big_value(record)).smallest_bytes = <uint32_t> size
                 _reload(entry, &self._db.small, size)
+                size *= JSON_WEIGHT if is_json else 1
         return 1 + size // BYTES_PER_KEY
 
 
@@ -99,7 +108,7 @@ cdef bint _may_shrink(const char* record, const Limits* limits) noexcept nogil:
         return <int64_t> value.type.length(record) <= max(limits.set_ints, limits.set_entries)
     if value.type == &zset_type:
         return <int64_t> value.type.length(record) <= limits.zset_entries
-    return value.type == &json_type
+    return value.type == &json_type and (<const Document*> value).smallest_bytes != big_bytes(record)
 
 
 cdef void _reload(uint64_t* entry, const Limits* limits, size_t size) noexcept nogil:

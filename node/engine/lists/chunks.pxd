@@ -50,6 +50,7 @@ cdef inline Run run_in(const Chunk* chunk) noexcept nogil:
 
 
 cdef Run decompressed_run(const Chunk* chunk) noexcept nogil
+cdef void fit_ends(BigList* big) noexcept nogil
 cdef void compress_ends(BigList* big) noexcept nogil
 cdef size_t span_bytes(const BigList* big, Py_ssize_t start, Py_ssize_t stop) noexcept nogil
 cdef void locate(const BigList* big, Py_ssize_t index, Position* position) noexcept nogil

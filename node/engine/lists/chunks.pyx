@@ -286,6 +286,12 @@ cdef void _widen(BigList* big, Chunk* chunk, uint32_t text, bint left) noexcept 
         _move(big, chunk, slots, others, capacity, other)
 
 
+cdef void fit_ends(BigList* big) noexcept nogil:
+    """Releases the spare room of a list that is not empty, such as that of popped items."""
+    _fit(big, chunks_of(big))
+    _fit(big, chunks_of(big) + big.size - 1)
+
+
 cdef void _fit(BigList* big, Chunk* chunk) noexcept nogil:
     """Shrinks a chunk to fit its content."""
     cdef uint32_t used = chunk.end - chunk.start
