@@ -20,7 +20,7 @@ from ctl.execute.flushes import read_info
 from ctl.execute.local.cluster import READY_EVERY_S, LocalCluster
 from ctl.execute.local.node_files import FormerFiles, loaded_file
 from ctl.execute.restart import run_id_of
-from ctl.execute.restart_marker import VALID_MS, delete_marker, has_marker, write_marker
+from ctl.execute.restart_marker import VALID_MS, delete_marker, has_marker, has_offset, write_marker
 from ctl.execute.settings import readable_settings
 from ctl.execute.steady_time import steady_ms
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
@@ -162,34 +162,46 @@ def require_same_data(
 async def require_latest_file(
     fleet: Fleet, view: NodeView, former: FormerSettings, then: str, timeout_s: float
 ) -> list[str]:
-    """Raises MissingDataError if the node has lost the marker that it got before its restart."""
+    """Raises MissingDataError if the node has loaded an older file than its last one.
+
+    If nothing tells, its expired keys may be those of such a file, so they excuse no missing ones.
+    """
     is_valid = former.marker and _time_ms(view.info) - _time_ms(former.info) < VALID_MS
     found = await has_marker(fleet, view.address, former.marker, timeout_s) if is_valid else None
-    if found is None or (not found and _may_have_evicted(view, former.info)):
+    is_current = has_offset(view.info, former.info)
+    if found or is_current:
+        return []
+    if found is False and not _may_have_evicted(view, former.info):
+        sign, lead = "without a key that ctl had just written", "Unless a client has deleted that key, the"
+    elif is_current is False:
+        sign, lead = "at an earlier replication offset", "The"
+    elif shortfall := shortfall_of(view, former.info, trusts_expired=False):
+        sign, lead = f"with {shortfall}", "Unless the others have just expired, the"
+    else:
         return [
             f"{view.address} may have loaded an older data file: ctl could compare only its key counts. "
             "The exact check needs room and permission for a key shoal-ctl:restart:*, which lasts a day."
         ]
-    if not found:
-        raise MissingDataError(
-            f"{view.address} restarted without a key that ctl had just written, and may lack data",
-            "Unless a client has deleted that key, the node has not loaded its latest data file. "
-            f"Stop its clients, find that file, and start the node from it. Then {then}.",
-        )
-    return []
+    raise MissingDataError(
+        f"{view.address} restarted {sign}, and may lack data",
+        f"{lead} node has not loaded its latest data file. "
+        f"Stop its clients, find that file, and start the node from it. Then {then}.",
+    )
 
 
 def _may_have_evicted(view: NodeView, former: Mapping[str, str]) -> bool:
     return is_evicting(view.address, former) or int(view.info.get("evicted_keys", 0)) > 0
 
 
-def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool = False) -> str:
+def shortfall_of(
+    view: NodeView, former: Mapping[str, str], *, has_moved: bool = False, trusts_expired: bool = True
+) -> str:
     """How many keys are left, if too few. Clients hardly delete most of them, and one may be ctl's lock.
 
     A node that `has_moved` to another directory must have all keys without a TTL.
     """
     elapsed_ms = _time_ms(view.info) - _time_ms(former)
-    expired = 0 if has_moved else _expired(view.info)
+    expired = _expired(view.info) if trusts_expired and not has_moved else 0
     for kept, before, keys, needs_all in (
         (lasting_keys(view.info), lasting_keys(former), "keys without a TTL", has_moved),
         (view.key_count, _expected_keys(former, elapsed_ms) - expired, "keys", False),

@@ -56,6 +56,7 @@ from node.resp.client import LinkError, Reply, ReplyError
 from node.resp.stream import TimedOut
 
 KEY = b"{shoal-ctl}:lock"
+MARKER_PREFIX = b"shoal-ctl:restart:"  # see restart_marker.py
 LEASE_S = 6.0
 CREATION_LEASE_S = 30.0
 LEASE_NODES = 50
@@ -65,6 +66,11 @@ MARK = "shoal-ctl-lock"
 WRITE_REFUSALS = ("NOREPLICAS", "UNCONFIRMED", "OOM", "MISCONF")
 CLAIM_LANE = 1  # a write that times out closes its own connection
 _CLAIM = rb" name=%b:(\S+) .*?\bidle=(\d+)"
+
+
+def is_ctl_key(key: bytes) -> bool:
+    """Such a key is no data: it is neither copied nor compared."""
+    return key == KEY or key.startswith(MARKER_PREFIX)
 
 
 class LockedError(CtlError):

@@ -2,19 +2,23 @@
 
 ctl writes it before the node's last save, so no older file has it. Key counts cannot tell that: an older
 file may have the same keys. The marker expires, since ctl may be killed before it deletes it.
+
+A snapshot's replication offset can tell too, but a node saves one only while it has a backlog.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import trio
 
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.local.cluster import READY_EVERY_S
+from ctl.execute.lock import MARKER_PREFIX
 from ctl.plan.capacity import Capacity
+from ctl.plan.read_room import is_evicting
 from ctl.snapshot import Address, Member
 from gossip.slots import key_slot
 from node.resp.client import ReplyError
@@ -25,12 +29,13 @@ _ROOM_BYTES = 64 << 10
 
 
 async def write_marker(fleet: Fleet, primary: Member) -> str:
-    """Returns the key; empty if the node refuses it, or is so full that it may evict."""
+    """Returns the key; empty if the node refuses it, or may begin to evict for it."""
     assert primary.view is not None, "it has answered"
     node = primary.view.address
-    if Capacity.of(node, primary.view.info).shortage(_ROOM_BYTES):
+    capacity = Capacity.of(node, primary.view.info)
+    if capacity.evicts and capacity.shortage(_ROOM_BYTES) and not is_evicting(node, primary.view.info):
         return ""
-    while key_slot((key := f"shoal-ctl:restart:{secrets.token_hex(8)}").encode()) not in primary.line.slots:
+    while key_slot((key := MARKER_PREFIX.decode() + secrets.token_hex(8)).encode()) not in primary.line.slots:
         pass
     [answer] = await call_each(fleet, [node], ("SET", key, "", "PX", _TTL_MS))
     return "" if isinstance(answer.reply, ReplyError) else key
@@ -47,6 +52,14 @@ async def has_marker(fleet: Fleet, node: Address, marker: str, timeout_s: float)
                 break
             await trio.sleep(READY_EVERY_S)
     return None
+
+
+def has_offset(info: Mapping[str, str], former: Mapping[str, str]) -> bool | None:
+    """Whether the loaded snapshot reaches the `former` replication offset; None if INFO does not say."""
+    is_counted = former.get("repl_backlog_active") == "1" and info.get("aof_enabled") == "0"
+    if not is_counted or info.get("master_replid2") != former["master_replid"]:
+        return None
+    return int(info["second_repl_offset"]) > int(former["master_repl_offset"])
 
 
 async def delete_marker(fleet: Fleet, nodes: Sequence[Address], marker: str) -> None:

@@ -49,7 +49,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.execute.gather import gather, reply_text
-from ctl.execute.lock import KEY as LOCK_KEY
+from ctl.execute.lock import is_ctl_key
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
 from ctl.execute.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
 from ctl.execute.settings import current_settings
@@ -414,7 +414,7 @@ class ShardWriter:
         """The number of keys whose records end in `data`. Raises RdbError."""
         tally, count = self.tally, 0
         for item in self._cutter.close() if last else self._cutter.feed(data):
-            if type(item) is Entry and item.key != LOCK_KEY:  # no restore writes it
+            if type(item) is Entry and not is_ctl_key(item.key):  # no restore writes it
                 count += 1
                 tally.expiring += item.expire_at_ms is not None
                 tally.foreign += not self._owned.has(item.db, item.key)

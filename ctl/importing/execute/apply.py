@@ -29,7 +29,7 @@ from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, RestoreResult
 from ctl.backup.plan.stream import Argv, CommandInfo, title_of
 from ctl.errors import CtlError
-from ctl.execute.lock import KEY
+from ctl.execute.lock import is_ctl_key
 from ctl.importing.execute.discarded import RecentWrites
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.ownership import OwnershipGuard
@@ -202,7 +202,7 @@ class StreamApplier:
     def _is_wanted(self, db: int, key: bytes) -> bool:
         if self._owned is not None and not self._owned.has(db, key):
             return False
-        return key != KEY and (not self._is_filtered or self._selection.matches(key))
+        return not is_ctl_key(key) and (not self._is_filtered or self._selection.matches(key))
 
     def _is_current(self, database: SourceDatabase, key: bytes) -> bool:
         """Whether the cluster has the key as the source had it at this point of the stream."""

@@ -23,7 +23,7 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import FlushWatch
 from ctl.execute.gather import refused
-from ctl.execute.lock import KEY
+from ctl.execute.lock import is_ctl_key
 from ctl.execute.replication_link import link_errors
 from ctl.importing.execute.follower import POLL_S, FollowedShard, Follower
 from ctl.importing.execute.run import copy_by_scan, dumped
@@ -118,7 +118,7 @@ class NotifiedFollower(Follower):
             raise CtlError(
                 f"the source received a write in database {db}, {databases.limit}", CHOOSE_DATABASE
             )
-        if databases.goal(db) is not None and key != KEY and databases.selection.matches(key):
+        if databases.goal(db) is not None and not is_ctl_key(key) and databases.selection.matches(key):
             self._stale[db].add(key)
 
     async def read(self, _meter: TransferMeter, /) -> None:

@@ -30,7 +30,7 @@ from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
 from ctl.execute.flushes import FlushWatch
 from ctl.execute.gather import refused
 from ctl.execute.large_requests import pipeline_of_any_size
-from ctl.execute.lock import KEY
+from ctl.execute.lock import is_ctl_key
 from ctl.execute.rdb import Entry
 from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
@@ -295,7 +295,9 @@ class LiveTarget(SlotRouter):
             for db in await filled_databases(self.fleet, node):
                 if selection.source_db(db) is not None:
                     async for keys in Scan(partial(call, node, db), SCAN_KEYS):
-                        self.own_keys[db].update(key for key in keys if key != KEY and selection.matches(key))
+                        self.own_keys[db].update(
+                            key for key in keys if not is_ctl_key(key) and selection.matches(key)
+                        )
 
         await concurrently(partial(one, node) for node in self.primaries)
 
@@ -374,7 +376,7 @@ class LiveLoader(KeyLoader):
     async def add(self, entries: Iterable[Entry]) -> None:
         by_db: dict[int, list[Entry]] = defaultdict(list)
         for entry in entries:
-            if entry.key != KEY:
+            if not is_ctl_key(entry.key):
                 by_db[entry.db].append(entry)
         for db, some in by_db.items():
             own = self._own_keys[db].intersection(entry.key for entry in some)

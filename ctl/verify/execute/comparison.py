@@ -26,7 +26,7 @@ from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.errors import CtlError
 from ctl.execute.dump_batches import BATCH_BYTES
-from ctl.execute.lock import KEY as LOCK_KEY
+from ctl.execute.lock import is_ctl_key
 from ctl.plan.read_room import Evictions
 from ctl.snapshot import Address, keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
@@ -195,7 +195,7 @@ class Comparison:
     def _selected(self, db: int, keys: list[bytes]) -> list[bytes]:
         if self.selection.filters_keys:
             keys = list(filter(self.selection.matches, keys))
-        return [key for key in keys if key != LOCK_KEY and not (self.ignores and self.ignores(db, key))]
+        return [key for key in keys if not is_ctl_key(key) and not (self.ignores and self.ignores(db, key))]
 
     async def _on_source_keys(self, db: int, keys: list[bytes]) -> None:
         keys = self._selected(db, keys)

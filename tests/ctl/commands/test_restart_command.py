@@ -12,6 +12,7 @@ import pytest
 from redis import RedisError
 
 from programs import program
+from shoal.testing import Node
 from small_clusters import Create, send
 from waiting import wait_until
 
@@ -19,6 +20,7 @@ SERVER = "redis-8/redis-server"
 pytestmark = [pytest.mark.extended, pytest.mark.needs(SERVER)]
 
 Upgrade = Callable[..., str]
+NO_MARKER = "ACL SETUSER default resetkeys ~{shoal-ctl}:lock ~?"
 SMALL = "--maxmemory 8mb --maxmemory-policy allkeys-lru"
 
 
@@ -132,7 +134,11 @@ def test_keys_that_expire_after_the_restart_are_not_missed(upgrade: Upgrade, por
     upgrade("", f"for key in $(seq 0 9); do {expire}; done", status=0)
 
 
-def test_the_expired_keys_of_an_old_file_excuse_no_loss(ctl: Any, upgrade: Upgrade, port: int) -> None:
+@pytest.mark.parametrize("first", ["PING", NO_MARKER])
+def test_the_expired_keys_of_an_old_file_excuse_no_loss(
+    ctl: Any, upgrade: Upgrade, port: int, first: str
+) -> None:
+    send(port, first)
     home = ctl.directory / str(port)
     send(port, *(f"SET {number} x EX 2" for number in range(10)), "SAVE")
     (home / "dump.rdb").rename(home / "old.rdb")
@@ -157,8 +163,47 @@ def test_an_older_file_with_the_same_keys_stops_the_upgrade(ctl: Any, upgrade: U
 
 
 def test_a_refused_marker_is_reported(upgrade: Upgrade, port: int) -> None:
-    send(port, "ACL SETUSER default resetkeys ~{shoal-ctl}:lock")
+    send(port, NO_MARKER)
     assert "only its key counts" in upgrade("", status=0)
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_the_offset_tells_without_a_marker(
+    ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path, is_old: bool
+) -> None:
+    home = ctl.directory / str(port)
+    send(port, "CONFIG SET repl-diskless-sync-delay 0")
+    ctl("backup", str(tmp_path / "backup"))  # starts the backlog
+    wait_until(lambda: send(port, "SAVE"), not_yet=(RedisError,))
+    send(port, "SET a newer", NO_MARKER)
+    (home / "dump.rdb").rename(home / "old.rdb")
+    said = upgrade(f"$(mv {home}/old.rdb {home}/dump.rdb)" * is_old, status=int(is_old))
+    assert ("an earlier replication offset" in said) == is_old
+    assert "only its key counts" not in said
+
+
+def test_resume_deletes_the_marker_of_a_failed_save(ctl: Any, upgrade: Upgrade, port: int) -> None:
+    snapshot = ctl.directory / str(port) / "dump.rdb"
+    snapshot.unlink(missing_ok=True)
+    snapshot.mkdir()
+    upgrade("")
+    assert send(port, "KEYS shoal-ctl:restart:*")
+    snapshot.rmdir()
+    send(port, "SAVE")
+    ctl("resume", f"--addr=127.0.0.1:{port}", "--yes")
+    assert not send(port, "KEYS shoal-ctl:restart:*")
+
+
+def test_a_leftover_marker_is_no_data(ctl: Any, port: int, tmp_path: Path) -> None:
+    send(port, "SET shoal-ctl:restart:1 x", "CONFIG SET repl-diskless-sync-delay 0")
+    ctl("backup", backup := str(tmp_path / "backup"), "--test-restore")
+    send(port, "FLUSHALL")
+    ctl("restore", backup, "--yes")
+    with Node(config={"repl-diskless-sync-delay": 0}) as source:
+        source.call("SET", "shoal-ctl:restart:2", "")
+        ctl("import", source.address, "--yes")
+        ctl("verify", source.address, "--ignore-extra")
+    assert send(port, "KEYS *") == ["a"]
 
 
 def test_a_cache_may_evict_the_marker(upgrade: Upgrade, port: int) -> None:

@@ -39,7 +39,7 @@ from ctl.errors import CtlError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import as_ctl_errors, primary_exception
 from ctl.execute.large_requests import SMALL_BYTES, size_refusal
-from ctl.execute.lock import KEY
+from ctl.execute.lock import is_ctl_key
 from ctl.execute.rdb import Catalog, Cutter, Entry, Item, Library, functions_payload
 from ctl.execute.routes import RoutedReply, SlotRouter
 from ctl.execute.slots.slot_move import Command
@@ -140,7 +140,7 @@ class KeyLoader:
             ):
                 outcome.expired += 1
                 continue
-            if entry.key == KEY:
+            if is_ctl_key(entry.key):
                 continue
             slot = self.routes.slot_of(entry.db, entry.key)
             source = source_of(entry.payload) if entry.kind == SERIES else None
@@ -493,7 +493,7 @@ class RdbFeeder:
                 elif not self._has_catalog:
                     self._functions.indexes.leave_out()
                 self._has_catalog |= isinstance(item, Catalog)
-            elif item.key == KEY:
+            elif is_ctl_key(item.key):
                 continue
             elif not (owned.has(item.db, item.key) if owned else self._is_settled(item.key)):
                 self._loader.outcome.foreign += 1

@@ -39,7 +39,7 @@ from ctl.execute.context import primary_addresses
 from ctl.execute.databases import database_count
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.gather import gather
-from ctl.execute.lock import KEY, locked
+from ctl.execute.lock import KEY, is_ctl_key, locked
 from ctl.execute.losses import noting_losses
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
 from ctl.execute.routes import SlotRouter
@@ -98,7 +98,7 @@ def keys_in(file: SourceFile, on_bytes: Callable[[int], None]) -> Iterator[tuple
     """The keys that count, with their databases. Raises CtlError."""
     try:
         for item in Cutter(payloads=False).read(file.path, on_bytes):
-            if type(item) is Entry and item.key != KEY and file.owned.has(item.db, item.key):
+            if type(item) is Entry and not is_ctl_key(item.key) and file.owned.has(item.db, item.key):
                 yield item.db, item.key
     except RdbError as error:
         raise BackupError(f"{file.path.name} is damaged: {error}") from error

@@ -37,7 +37,7 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import Directive, render
 from ctl.execute.local.ports import PORT_MAX, reserved
 from ctl.execute.local.prefork import OWN_SERVER
-from ctl.execute.lock import KEY
+from ctl.execute.lock import is_ctl_key
 from ctl.execute.rdb import Cutter, Entry
 from ctl.snapshot import Address
 from ctl.text import count, name_of
@@ -277,7 +277,7 @@ async def _compare(path: Path, shard: ShardFile, pair: TrialNodes, meter: Transf
                 entries = [
                     item
                     for item in cutter.feed(piece)
-                    if type(item) is Entry and item.key != KEY and owned.has(item.db, item.key)
+                    if type(item) is Entry and not is_ctl_key(item.key) and owned.has(item.db, item.key)
                 ]
                 for at in range(0, len(entries), BATCH_KEYS):
                     batch = entries[at : at + BATCH_KEYS]
