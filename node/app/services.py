@@ -63,6 +63,7 @@ from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
 from node.memory.keysizes import KeySizes
 from node.memory.list_compression import ListCompression
+from node.memory.usage_marks import UsageMarks
 from node.modules.service import Modules
 from node.net.accepting import Admission
 from node.net.loop import EventLoop
@@ -378,6 +379,7 @@ class Services:
         self.scripting.take(file.functions)
         self.search.take_records(file.search, self.log)
         self.search.take_sizes(file.aux)
+        self.usage_marks.take_fields(file.aux)
         self.eviction.follow_copy()
 
     def _make_cluster_side(self) -> None:
@@ -535,8 +537,11 @@ class Services:
             indexes=self.search,
             apply_removed=self.apply_changes,
         )
+        self.usage_marks = UsageMarks(self.context, self.eviction, self.replication, self.aof.writer)
+        self.snapshots.aux_data.append(self.usage_marks)
+        self.lifecycle.before_last_save.append(self.usage_marks.mark_aof)
         client_eviction = ClientEviction(self.context)
-        self.cron.every_round += [self.eviction.relieve, client_eviction.tick]
+        self.cron.every_round += [self.eviction.relieve, self.usage_marks.tick, client_eviction.tick]
         self.clients.on_pause.append(self.eviction.check_again)
 
     def _make_moving(self) -> KeyMigrator:

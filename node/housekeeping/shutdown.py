@@ -88,6 +88,7 @@ class ShutdownManager:
         self._options = ShutdownOptions()
         self.is_signalled = False  # a signal has arrived, but the loop has not handled it yet
         self.on_failure: list[Callable[[], None]] = []
+        self.before_last_save: list[Callable[[], None]] = []
         self.proxy: Drainable | None = None
         self.exit_status = 0
 
@@ -136,6 +137,8 @@ class ShutdownManager:
             return  # the files have more data than memory; a sentinel has none
         if self._aof.is_starting:
             raise ShutdownError("Writing initial AOF, can't exit.")
+        for callback in self.before_last_save:
+            callback()
         try:
             self._saving.save_last(wanted)
         except SaveError as failed:

@@ -7,7 +7,7 @@ can, and a lower one counts all of it at once.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from node.base.free_memory import can_allocate
 from node.dataset.changes import Changes
@@ -15,6 +15,8 @@ from node.dispatch.effects import first_use_bytes
 
 USE_BYTES = 4  # of a key's LRU/LFU data
 _READERS_BYTES = 2 << 20  # for the connections and first commands of clients that return during a scan
+_ROOM_SHARE = 0.1  # of the limit: the most that a surplus leaves free
+_HOVER_SHARE = 0.05  # of the limit: a full cache may be above it for a moment
 _SPARE_BYTES = 64 << 20  # of the machine's or container's memory
 
 
@@ -136,3 +138,46 @@ class DeferredEntries:
 
     def count_all(self) -> None:
         self.size_bytes, self._granted_bytes, self.is_growing = 0, 0, False
+
+
+class DataUsage(NamedTuple):
+    """The memory that counts toward maxmemory. `key_bytes` is all but the search indexes."""
+
+    key_bytes: int
+    index_bytes: int
+
+
+class DeferredSurplus:
+    """What the keys of a copy take beyond those of its original, for whatever reason.
+
+    A value's size depends on its history, so equal data may differ in size. The surplus is deferred as
+    far as that leaves the copy the room that the original had, up to `_ROOM_SHARE`. Once the copy is on its
+    own, the surplus only shrinks: freed memory pays for it before it makes further room.
+    """
+
+    def __init__(self) -> None:
+        self._original = DataUsage(0, 0)
+        self.size_bytes = self.most_bytes = 0
+
+    def compare(self, key_bytes: int, original: DataUsage) -> None:
+        """Both must describe the same data."""
+        self._original, self.most_bytes = original, max(key_bytes - original.key_bytes, 0)
+
+    def fit(self, key_bytes: int, limit_bytes: int, margin_bytes: int, *, is_final: bool) -> None:
+        """Eviction frees `margin_bytes` beyond the limit, and that must remain room for writes."""
+        room_bytes = min(limit_bytes - sum(self._original), int(_ROOM_SHARE * limit_bytes))
+        over_bytes = key_bytes + self._original.index_bytes - limit_bytes
+        if room_bytes < -_HOVER_SHARE * limit_bytes:
+            self.size_bytes = 0
+        else:
+            if over_bytes > 0 and not has_spare_memory():
+                room_bytes = 0
+            self.size_bytes = min(max(over_bytes + max(room_bytes, 2 * margin_bytes), 0), self.most_bytes)
+        if is_final:
+            self.most_bytes = self.size_bytes
+
+    def count(self, size_bytes: int) -> None:
+        self.size_bytes = self.most_bytes = max(self.size_bytes - max(size_bytes, 0), 0)
+
+    def count_all(self) -> None:
+        self.size_bytes = self.most_bytes = 0

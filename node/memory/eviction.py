@@ -75,7 +75,15 @@ from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.engine.keyspace.repack import RepackWalk
 from node.memory.compression import Compression
-from node.memory.deferred import USE_BYTES, DeferredEntries, DeferredUses, IndexProgress, has_spare_memory
+from node.memory.deferred import (
+    USE_BYTES,
+    DataUsage,
+    DeferredEntries,
+    DeferredSurplus,
+    DeferredUses,
+    IndexProgress,
+    has_spare_memory,
+)
 from node.observe.access import AccessRecorder
 from node.observe.info import Derived, Fields, If, Of, Sources
 from node.observe.memory import MemoryWatch
@@ -98,6 +106,7 @@ _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees i
 _BATCH_KEYS = 128
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
+_LOADER_BYTES = 256 << 10  # its buffers, which must not add to the surplus at every restart
 _STEMS_GROWTH = 16  # at most, of index entries by their small objects
 _REPACK_GROWTH_BYTES_MIN = 2 << 20
 _NO_REPACKING = StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY
@@ -149,6 +158,7 @@ class Eviction:
         self._stats = context.stats
         self._uses = DeferredUses(context.changes)
         self._entries = DeferredEntries(indexes, context.changes, self._data_bytes)
+        self._surplus = DeferredSurplus()
         self._server_state = context.server_state
         self._lazyfree = lazyfree
         self._watch = watch
@@ -233,7 +243,10 @@ class Eviction:
             self._end_repacking()
             self._uses.count_all()
             self._entries.count_all()
+            if self._replication.is_primary:
+                self._surplus.count_all()
         self._set_limit(limit_bytes)
+        self._fit_surplus()
         if limit_bytes and (used_bytes := self._watch.measure().used_bytes) > limit_bytes:
             self._left_bytes = used_bytes - limit_bytes
             self._log.warning(
@@ -270,7 +283,36 @@ class Eviction:
         backlog_bytes = self._replication.backlog_reserve.not_counted_bytes()
         index_bytes = min(self._indexes.dead_bytes(), int(DEAD_SHARE * self._limit_bytes))
         index_bytes += self._vacant_bytes() + self._entries.size_bytes
-        return self._queries.charged_bytes + self._uses.size_bytes() + backlog_bytes + index_bytes
+        deferred_bytes = self._uses.size_bytes() + self._surplus.size_bytes
+        return self._queries.charged_bytes + deferred_bytes + backlog_bytes + index_bytes
+
+    @property
+    def surplus_bytes(self) -> int:
+        return self._surplus.size_bytes
+
+    def data_usage(self) -> DataUsage:
+        index_bytes = self._indexes.live_bytes() - self._vacant_bytes() - self._entries.size_bytes
+        stale_bytes = self._counted_dead_bytes() + self._indexes.dropped_bytes()
+        used_bytes = self._watch.limited_bytes() - self.not_counted_bytes() - stale_bytes
+        return DataUsage(used_bytes - index_bytes, index_bytes)
+
+    def follow_original(self, original: DataUsage | None) -> None:
+        """Takes what the present data needed on the node that they came from; None if that is unknown."""
+        self._surplus.count_all()
+        if original is not None:
+            self._measure_objects()
+            loader_bytes = _LOADER_BYTES if StateFlag.LOADING in self._server_state else 0
+            self._surplus.compare(self.data_usage().key_bytes - loader_bytes, original)
+            self._fit_surplus()
+
+    def _fit_surplus(self) -> None:
+        """Queries and snapshots count here, since their estimates must not pass for freed memory."""
+        if self._surplus.most_bytes:
+            passing_bytes = self.not_counted_bytes() - self._lasting_bytes() + self._queries.charged_bytes
+            key_bytes = self.data_usage().key_bytes + self._surplus.size_bytes + passing_bytes
+            is_final = self._replication.is_primary and StateFlag.LOADING not in self._server_state
+            margin_bytes = self._margin_bytes if self._evicts else 0
+            self._surplus.fit(key_bytes, self._limit_bytes, margin_bytes, is_final=is_final)
 
     def _data_bytes(self) -> int:
         """See `DeferredEntries`. Vacant room is left in, since scans fill it."""
@@ -364,12 +406,13 @@ class Eviction:
         if not self._limit_bytes:
             return
         self._uses.count_some()
+        self._fit_surplus()
         if self._is_new_copy and self.is_allowed():
             self._settle_copy()
-        deferred_bytes = 0  # compression may yet make room for them
+        deferred_bytes = self._surplus.size_bytes  # compression may yet make room for them
         if self._entries.is_growing:
             self._defer_entries()
-            deferred_bytes = self._entries.size_bytes
+            deferred_bytes += self._entries.size_bytes
         elif self._entries.size_bytes and self._has_room_for_entries():
             self._entries.count_all()
         elif self._entries.size_bytes:
@@ -388,7 +431,7 @@ class Eviction:
         if deferred_bytes and not self._compression.is_repacking and self.is_allowed():
             self._repack_some()
         if not self._is_own_data():
-            self._repack_replica(over_bytes)
+            self._repack_replica(over_bytes + self._surplus.size_bytes)
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
             is_full = not self._free(not_counted_bytes)
@@ -468,7 +511,8 @@ class Eviction:
             return None
         if self._is_new_copy or self._compaction or self._repacking or self._counted_dead_bytes():
             return None
-        if self._entries.is_growing or self._entries.size_bytes or self._indexes.dropped_bytes():
+        is_deferring = self._entries.is_growing or self._entries.size_bytes or self._surplus.size_bytes
+        if is_deferring or self._indexes.dropped_bytes():
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
             return None
@@ -520,7 +564,7 @@ class Eviction:
         if self._compaction is not None or self._free_dropped_indexes(not_counted_bytes):
             return True
         if self._compression.is_repacking or self._repack_some():
-            return True
+            return self._evicts or self._config[directives.IMPORT_MODE]
         over_bytes = self._over_bytes(not_counted_bytes)
         growth_bytes = over_bytes - self._left_bytes
         over_bytes -= self._purge_for(over_bytes)
@@ -632,7 +676,7 @@ class Eviction:
                 self._slice_s, GROWTH_S if freed_bytes < growth_bytes else 0
             ):
                 break
-        self._entries.count(freed_bytes // 2)
+        self._surplus.count(self._entries.count(freed_bytes // 2))
         if freed_bytes >= over_bytes:  # no sooner, or each rescue would add to the excess of the last
             self._compression.relax()
         has_more = count + self.evictor.spared > 0
@@ -663,6 +707,10 @@ class Eviction:
             ("maxmemory_protected_databases", " ".join(f"db{number}" for number in sorted(protected))),
             ("maxmemory_unprotected_policy", self._config[directives.MAXMEMORY_POLICY]),
         )
+
+    def info_surplus(self) -> Fields:
+        """Fields of INFO memory, while a copy is larger than its original."""
+        return (("mem_copy_deferred", self._surplus.size_bytes),) if self._surplus.size_bytes else ()
 
     def info_indexes(self) -> Fields:
         """Fields of INFO memory, for a node with search indexes."""

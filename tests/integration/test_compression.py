@@ -576,8 +576,9 @@ def test_a_promoted_replica_takes_the_encodings_that_a_load_would(kind: str) -> 
         assert_promotion_evicts_nothing(replica, primary)
 
 
-def test_a_restarted_node_that_cannot_evict_refuses_a_write_above_its_limit() -> None:
-    with Node(config={"maxmemory": "20mb"}) as node:
+@pytest.mark.parametrize("directive", [{}, {"string-compression": "yes"}, {"list-compress-depth": 1}])
+def test_a_restarted_node_that_cannot_evict_refuses_a_write_above_its_limit(directive: dict) -> None:
+    with Node(config={"maxmemory": "20mb", **directive}) as node:
         node.call("MSET", *range(100_000))
         node.call("SAVE")
         node.restart()

@@ -23,6 +23,7 @@ from node.context import NodeContext
 from node.formats import aof_manifest as manifests
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, RdbReader
+from node.formats.stream_marks import USAGE
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.positions import TAG
@@ -30,7 +31,7 @@ from node.persistence.snapshot import LINEAGE_FIELD
 
 SAMPLE_BYTES = 4096
 
-_final_positions = re.compile(rb"(#%b[0-9a-f:]*\r\n)+\Z" % TAG)
+_final_positions = re.compile(rb"(#(%b|%b)[-0-9a-f: ]*\r\n)+\Z" % (TAG, USAGE))
 
 
 class Lineage:
@@ -84,7 +85,7 @@ class Lineage:
 def _fingerprint(directory: AofDirectory) -> bytes:
     """Hashes the name, size and both ends of each file. Empty if there is no readable AOF.
 
-    Positions at the end do not count, because one is added after the final save.
+    Positions and marks at the end do not count, because they may be added after the final save.
     """
     digest = hashlib.blake2b(digest_size=16)
     with suppress(OSError, manifests.ManifestError):
