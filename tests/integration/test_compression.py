@@ -73,7 +73,7 @@ def limit_to_95_percent(client: redis.Redis) -> int:
 
 
 def counted_bytes(info: dict) -> int:
-    return info["used_memory"] - info["mem_not_counted_for_evict"]
+    return info["used_memory"] - info["mem_not_counted_for_evict"] + info.get("mem_copy_deferred", 0)
 
 
 def assert_fits(client: redis.Redis, keys: int) -> None:

@@ -57,6 +57,12 @@ def data_bytes(client: Redis) -> int:
     return info["used_memory"] - info["mem_not_counted_for_evict"]
 
 
+def fits_without_deferral(client: Redis) -> bool:
+    info = client.info()
+    exempt_bytes = info["mem_not_counted_for_evict"] - info.get("mem_copy_deferred", 0)
+    return info["used_memory"] - exempt_bytes <= info["maxmemory"]
+
+
 @pytest.mark.parametrize("history", [expire_keys, expire_fields, pop_most_members, delete_templates])
 def test_a_promotion_evicts_nothing(history: Callable[[Redis], None]) -> None:
     with (
@@ -73,6 +79,7 @@ def test_a_promotion_evicts_nothing(history: Callable[[Redis], None]) -> None:
         there.config_set("maxmemory", data_bytes(here) + 150_000)
         there.replicaof("NO", "ONE")
         wait_until(lambda: there.set("filler1", 1) and not there.info()["current_eviction_exceeded_time"])
+        wait_until(lambda: fits_without_deferral(there))
         assert there.info()["evicted_keys"] == 0
         assert there.info()["db0"]["expires"] == here.info()["db0"]["expires"]
 
@@ -92,6 +99,7 @@ def test_hashes_share_their_names_after_an_aof_with_many_older_names(ready_node,
     node = ready_node(*files, "--maxmemory", str(limit_bytes), "--maxmemory-policy", "allkeys-random")
     with Redis(port=node.port, socket_timeout=60) as client:
         client.set("other", 1)
+        wait_until(lambda: fits_without_deferral(client))
         assert (client.dbsize(), client.info()["evicted_keys"]) == (101, 0)
 
 
@@ -121,6 +129,7 @@ def test_deleted_templates_keep_no_others_out_of_a_replay(ready_node, tmp_path, 
     node = ready_node(*files, "--maxmemory", str(limit_bytes), "--maxmemory-policy", "allkeys-random")
     with Redis(port=node.port, socket_timeout=60) as client:
         client.set("other", 1)
+        wait_until(lambda: fits_without_deferral(client))
         assert (client.dbsize(), client.info()["evicted_keys"]) == (602, 0)
 
 
