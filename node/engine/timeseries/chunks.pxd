@@ -37,6 +37,7 @@ cdef uint64_t bits_of(double value) noexcept nogil
 cdef double double_from(uint64_t bits) noexcept nogil
 cdef Chunk* new_chunk(Sample first, size_t size, bint is_plain) noexcept nogil
 cdef bint append_sample(Chunk** chunk, Sample sample) noexcept nogil
+cdef bint append_like(Chunk** chunk, Sample sample, const Chunk* model, size_t* bit, Tail* tail) noexcept nogil
 cdef size_t read_samples(const Chunk* chunk, int64_t high, Sample* samples) noexcept nogil
 cdef Chunk* fitted(Chunk* chunk) noexcept nogil
 cdef Chunk* next_part(const Chunk* whole, size_t* bit, Tail* tail) noexcept nogil

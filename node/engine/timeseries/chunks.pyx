@@ -111,19 +111,26 @@ cdef inline int _ones_for(uint64_t change) noexcept nogil:
     return ones
 
 
-cdef bint _append_compressed(Chunk** place, Sample sample) noexcept nogil:
+cdef inline bint _append_compressed(Chunk** place, Sample sample, const Tail* preferred) noexcept nogil:
+    """Uses the window of `preferred`, which may be NULL, if that is wide enough."""
     cdef Tail tail = place[0].tail
     cdef uint64_t step = sample.time - tail.time, change = step - tail.step, differing = bits_of(sample.value) ^ tail.value
     cdef int ones = _ones_for(change), prefix_bits = min(ones + 1, <int> ONES_MAX), change_bits = _CHANGE_BITS[ones]
     cdef int leading, trailing, width = 0, control_bits = 1
     cdef uint64_t control = 0
+    cdef bint is_new
     if differing:
         leading, trailing = min(leading_zeros(differing), <int> LEADING_MAX), trailing_zeros(differing)
         control, control_bits = 1, 2
-        if (  # the window is too narrow, or a new one takes no more bits
-            leading < tail.leading or trailing < tail.trailing
-            or leading + trailing >= tail.leading + tail.trailing + LEADING_BITS + WIDTH_BITS
-        ):
+        if preferred != NULL and leading >= preferred.leading and trailing >= preferred.trailing:
+            leading, trailing = preferred.leading, preferred.trailing
+            is_new = leading != tail.leading or trailing != tail.trailing
+        else:
+            is_new = (  # the window is too narrow, or a new one takes no more bits
+                leading < tail.leading or trailing < tail.trailing
+                or leading + trailing >= tail.leading + tail.trailing + LEADING_BITS + WIDTH_BITS
+            )
+        if is_new:
             tail.leading, tail.trailing = leading, trailing
             control = 3 | leading << 2 | (63 - leading - trailing) << (2 + LEADING_BITS)
             control_bits += LEADING_BITS + WIDTH_BITS
@@ -143,12 +150,30 @@ cdef bint _append_compressed(Chunk** place, Sample sample) noexcept nogil:
 
 cdef bint append_sample(Chunk** chunk, Sample sample) noexcept nogil:
     """Adds a sample after the last; False if the chunk is full. The chunk may move."""
+    return _append(chunk, sample, NULL)
+
+
+cdef bint append_like(Chunk** chunk, Sample sample, const Chunk* model, size_t* bit, Tail* tail) noexcept nogil:
+    """Like `append_sample`, with the window that `model` has at that time. `bit`, at first 0, and `tail` are the cursor in it.
+
+    `model` is a compressed chunk, or NULL.
+    """
+    if model == NULL:
+        return append_sample(chunk, sample)
+    if not bit[0]:
+        tail[0] = _first_tail(model.first)
+    while tail.time < sample.time and bit[0] < model.bits:
+        bit[0] = _decode(stream_of(model), bit[0], tail)
+    return _append(chunk, sample, tail)
+
+
+cdef inline bint _append(Chunk** chunk, Sample sample, const Tail* preferred) noexcept nogil:
     if chunk[0].is_plain:
         if not _make_room(chunk, SAMPLE_BITS):
             return False
         memcpy(stream_of(chunk[0]) + chunk[0].bits // 8, &sample, sizeof(Sample))
         chunk[0].bits += SAMPLE_BITS
-    elif not _append_compressed(chunk, sample):
+    elif not _append_compressed(chunk, sample, preferred):
         return False
     chunk[0].tail.time, chunk[0].tail.value = sample.time, bits_of(sample.value)
     chunk[0].count += 1

@@ -17,11 +17,12 @@ from node.engine.core.memory cimport Progress, allocate, allocate_movable, defra
 from node.engine.core.records cimport big_value, is_big, key_bytes, key_of
 from node.engine.key_links cimport count_cross_slot_links
 from node.engine.timeseries.buckets cimport NO_TIME, begin_bucket
-from node.engine.timeseries.chunks cimport append_sample, chunk_memory, double_from, fitted, new_chunk, read_samples
+from node.engine.timeseries.chunks cimport Tail, append_like, append_sample, chunk_memory, double_from, fitted, new_chunk, read_samples
 from node.engine.timeseries.labels cimport add_label, defragment_label, drop_label, is_same, label_bytes, label_name, label_value
 
 cdef enum:
     FREED_CHUNKS = 1024  # in one step
+    EDIT_BITS = 256  # more than a gap needs: two times, a value and two windows
 
 
 cdef bint is_series(const char* record) noexcept nogil:
@@ -164,31 +165,58 @@ cdef void _drop_chunks(Series* series, size_t first, size_t end) noexcept nogil:
         for at in range(first, end):
             series.count -= series.chunks[at].count
             free(series.chunks[at])
-        memmove(series.chunks + first, series.chunks + end, (series.chunk_count - end) * sizeof(Chunk*))
-        series.chunk_count -= end - first
+        _close_gap(series, first, end)
 
 
-cdef size_t _encode(Series* series, size_t index, const Sample* samples, size_t count, size_t each, size_t chunk_bytes) noexcept nogil:
-    """Inserts chunks of up to `each` samples at `index`; returns the index after them."""
-    cdef size_t at = 0
+cdef void _close_gap(Series* series, size_t first, size_t end) noexcept nogil:
+    memmove(series.chunks + first, series.chunks + end, (series.chunk_count - end) * sizeof(Chunk*))
+    series.chunk_count -= end - first
+
+
+cdef size_t _encode(
+    Series* series, size_t index, const Sample* samples, size_t count, size_t each, size_t chunk_bytes, const Chunk* model
+) noexcept nogil:
+    """Inserts chunks of up to `each` samples at `index`; returns the index after them. `model`: see `append_like`."""
+    cdef size_t at = 0, bit = 0
+    cdef Tail tail
     cdef Chunk* chunk
     while at < count:
         chunk = new_chunk(samples[at], chunk_bytes, series.settings.is_plain)
         at += 1
-        while at < count and chunk.count < each and append_sample(&chunk, samples[at]):
+        while at < count and chunk.count < each and append_like(&chunk, samples[at], model, &bit, &tail):
             at += 1
-        insert_chunk(series, index, chunk)
+        insert_chunk(series, index, fitted(chunk))
         index += 1
     return index
 
 
-cdef void _replace_chunk(Series* series, size_t index, const Sample* samples, size_t count) noexcept nogil:
+cdef size_t _encode_evenly(
+    Series* series, size_t first, const Sample* samples, size_t count, size_t chunk_bytes, const Chunk* model
+) noexcept nogil:
     """A chunk that overflows is split in the middle, so that more late samples do not get a chunk each."""
-    cdef size_t chunk_bytes = max(<size_t> series.settings.chunk_bytes, series.chunks[index].size)  # TS.ALTER may have lowered it
-    _drop_chunks(series, index, index + 1)
-    if _encode(series, index, samples, count, count, chunk_bytes) == index + 2:
-        _drop_chunks(series, index, index + 2)
-        _encode(series, index, samples, count, (count + 1) // 2, chunk_bytes)
+    cdef size_t end = _encode(series, first, samples, count, count, chunk_bytes, model)
+    if end != first + 2:
+        return end
+    _drop_chunks(series, first, end)
+    return _encode(series, first, samples, count, (count + 1) // 2, chunk_bytes, model)
+
+
+cdef void _replace_chunk(Series* series, size_t index, const Sample* samples, size_t count, size_t edits) noexcept nogil:
+    """`edits` counts the samples that are new or changed, and the gaps.
+
+    One edit can leave all later values with a wider window. They then keep their old windows.
+    """
+    cdef Chunk* old = series.chunks[index]
+    cdef size_t chunk_bytes = max(<size_t> series.settings.chunk_bytes, old.size)  # TS.ALTER may have lowered it
+    series.count -= old.count
+    _close_gap(series, index, index + 1)
+    cdef size_t at, bits = 0, end = _encode_evenly(series, index, samples, count, chunk_bytes, NULL)
+    for at in range(index, end):
+        bits += series.chunks[at].bits
+    if bits > old.bits + edits * EDIT_BITS and not old.is_plain:
+        _drop_chunks(series, index, end)
+        _encode_evenly(series, index, samples, count, chunk_bytes, old)
+    free(old)
 
 
 cdef Sample* _decoded(const Chunk* chunk, size_t spare) noexcept nogil:
@@ -234,7 +262,7 @@ cdef void _merge(Series* series, size_t index, Late* late, size_t count, int pol
         has_changed |= not late[at].is_refused
     if has_changed:
         memmove(samples + merged, samples + old, (end - old) * sizeof(Sample))
-        _replace_chunk(series, index, samples, merged + end - old)
+        _replace_chunk(series, index, samples, merged + end - old, count)
     free(samples)
 
 
@@ -258,23 +286,21 @@ cdef bint put_sample(Series* series, Sample sample, int policy) noexcept nogil:
     if series.chunk_count and append_sample(&series.chunks[series.chunk_count - 1], sample):
         series.count += 1
     else:
-        _encode(series, series.chunk_count, &sample, 1, 1, series.settings.chunk_bytes)
+        insert_chunk(series, series.chunk_count, new_chunk(sample, series.settings.chunk_bytes, series.settings.is_plain))
     if series.settings.retention and series.chunks[0].tail.time < oldest_time(series):
         _drop_chunks(series, 0, chunk_from(series, oldest_time(series)))
     return True
 
 
 cdef void _remove_within(Series* series, size_t index, int64_t low, int64_t high) noexcept nogil:
-    cdef size_t at, count = series.chunks[index].count, later_chunks = series.chunk_count - index - 1
+    cdef size_t count = series.chunks[index].count
     cdef Sample* samples = _decoded(series.chunks[index], 0)
     cdef size_t first = _sample_from(samples, count, low), end = first
     while end < count and samples[end].time <= high:
         end += 1
     if first < end:
         memmove(samples + first, samples + end, (count - end) * sizeof(Sample))
-        _replace_chunk(series, index, samples, count - (end - first))
-        for at in range(index, series.chunk_count - later_chunks):
-            series.chunks[at] = fitted(series.chunks[at])
+        _replace_chunk(series, index, samples, count - (end - first), 1)
     free(samples)
 
 

@@ -57,6 +57,28 @@ def test_deleting_a_sample_does_not_apply_a_lowered_chunk_size(client, encoding)
     assert size(client, "a") <= before
 
 
+@pytest.mark.parametrize("chunk_bytes", [1024, 4096])
+@pytest.mark.parametrize("has_source", [False, True])
+def test_deleting_a_sample_does_not_widen_the_later_values(client, chunk_bytes, has_source):
+    """Without the second 0, the window that 600 needs would stay in use."""
+    samples = [
+        [10 * at, value] for at, value in enumerate([0, 1000, 1001, 600, 1000, 0, *[1000, 1001] * 1000])
+    ]
+    client.call("TS.CREATE", "a", "CHUNK_SIZE", chunk_bytes)
+    key = "source" if has_source else "a"
+    if has_source:
+        client.call("TS.CREATE", key)
+        client.call("TS.CREATERULE", key, "a", "AGGREGATION", "min", 10)
+    for time, value in sorted(samples + [[51, 1000], [10**6, 0]] * has_source):
+        client.call("TS.ADD", key, time, value)
+    before = size(client, "a")
+    assert client.call("TS.DEL", key, 50, 50) == 1
+    assert size(client, "a") <= before + 150
+    samples[5:6] = [[50, 1000]] * has_source
+    copy(client)
+    assert [[time, int(value)] for time, value in client.call("TS.RANGE", "b", "-", "+")] == samples
+
+
 @pytest.mark.parametrize("prefix", ["", "member"])
 def test_popping_does_not_apply_lowered_limits(client, prefix):
     client.call("SADD", "a", *(f"{prefix}{number}" for number in range(100)))
