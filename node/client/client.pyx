@@ -27,6 +27,7 @@ from node.client.output cimport UNREAD_BYTES, append_output, count_chunks, move_
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
+from node.engine.core.long_names cimport event_reserve_bytes
 
 from node.resp.encode import RESP2, RESP3
 
@@ -314,7 +315,7 @@ cdef class Client:
         if self.depth:
             append(&self.pending_pushes, data, size)
             return
-        if self.unsent_bytes() + size > UNREAD_BYTES and not can_allocate(size):
+        if self.unsent_bytes() + size > UNREAD_BYTES and not can_allocate(size + event_reserve_bytes()):
             self.has_overflowed = True
         elif not self.is_holding():
             append_output(&self.output, data, size)

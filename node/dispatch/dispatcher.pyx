@@ -20,7 +20,7 @@ from libc.stdint cimport int64_t
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport list_item, list_len, raise_pending
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, is_parallel, worker_count
-from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY
+from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY, SNAPSHOTTING
 from node.client.blocks cimport Block
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
@@ -30,6 +30,7 @@ from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKE
 from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
 from node.dispatch.memory_limit cimport MAY_GROW, RESTORES, check_after_write, incoming_bytes, may_evict, was_postponed
+from node.dispatch.name_reserve cimport is_large_request, leaves_name_reserve
 from node.dispatch.observers cimport Observers
 from node.dispatch.propagation cimport UNIT_COPIES
 from node.dispatch.worker_eviction cimport WorkerEviction
@@ -497,6 +498,12 @@ cdef class Dispatcher(CallStack):
         if call.in_unit and call.command.flags & (WRITE | MAY_REPLICATE) and not call.from_primary and not self.log.unit_may_grow():
             call.begin_changes()
             return call.reply_error(b"OOM not enough memory for more writes in this script or transaction")
+        if is_large_request(call) and not leaves_name_reserve(
+            call, self.checks.state,
+            call.command.engine_handler == NULL or self.checks.state.flags & SNAPSHOTTING or self.effects._has_audience(),
+        ):
+            call.begin_changes()
+            return call.reply_error(b"OOM not enough memory beside the reserve for long key names")
         if call.command.engine_handler != NULL:
             if is_parallel and self.lock_set.thread.holds_node_lock:
                 self.lock_set.flush_and_unlock(call.in_unit)

@@ -100,7 +100,6 @@ cdef class Invalidation:
         cdef uint64_t id
         if record == NULL:
             return
-        clear(&self._names)
         append_bulk(&self._names, key, size)
         while id := holder_at(record, position):
             position += 1
@@ -109,6 +108,7 @@ cdef class Invalidation:
                 if _writer_id(<Client> client) != writer or not (<Client> client).tracked.no_loop:
                     self._notify(<Client> client, 1)
         free_record(record)
+        clear(&self._names)
 
     def all_changed(self):
         """Invalidates all keys: a database was flushed or swapped, or another data set was loaded."""
@@ -143,6 +143,7 @@ cdef class Invalidation:
         else:
             append(push, b"$-1\r\n", 5)
         (<Client> target).push_bytes(push.start, push.size)
+        clear(push)
 
     # BCAST clients
 
@@ -189,6 +190,7 @@ cdef class Invalidation:
                         end += 1
                     self._broadcast(prefix, records + at, end - at)
         close(&listed)
+        clear(&self._names)
         close_table(&self._changed)
         open_table(&self._changed)
 

@@ -21,6 +21,7 @@ from libc.string cimport memchr, memset, strlen
 
 from node.dispatch.channels cimport Message
 from node.engine.core.buffer cimport append, clear, close, reserve
+from node.engine.core.long_names cimport LONG_NAME_BYTES, set_published_name
 from node.engine.core.numbers cimport write_integer
 
 from node.config import special_kinds as special
@@ -58,6 +59,8 @@ cdef class Notifications:
         self.is_on |= self._changes.records_missed
 
     cdef void publish(self, const Change* change, const Part* fields, int field_count) noexcept nogil:
+        if change.size >= LONG_NAME_BYTES:
+            set_published_name(change.size)
         if self._to_keyspace:
             self._begin(b"__keyspace@", change.db, change.key, change.size)
             self._deliver(change.event, strlen(change.event))
@@ -66,6 +69,8 @@ cdef class Notifications:
             self._deliver(change.key, change.size)
         if field_count:
             self._publish_fields(change, fields, field_count)
+        if change.size >= LONG_NAME_BYTES:
+            set_published_name(0)
 
     cdef void _publish_fields(self, const Change* change, const Part* fields, int count) noexcept nogil:
         cdef size_t event_size = strlen(change.event)

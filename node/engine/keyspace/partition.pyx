@@ -11,7 +11,9 @@ The engine's collections appear as wrapper objects (node.engine.core.values).
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint32_t, uint64_t
+from node.engine.core.counted_table cimport CountedTable
 from node.engine.core.lazyfree cimport because, let_go
+from node.engine.core.long_names cimport forget_names
 from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.records cimport (
     DOUBLE, HAS_LRU, INTEGER, KIND, STRING, STRING_BYTES_MAX, TRUE, TYPE, VALUE, big_value, free_record, is_big, key_bytes, key_of,
@@ -35,41 +37,37 @@ cdef inline object _own_value(const char* record):
     return value_object(record)
 
 
-cdef struct Counted:
-    Records records
-    size_t owners
-
-
 cdef Records* new_table() noexcept nogil:
     """An empty table, with one reference."""
-    cdef Counted* table = <Counted*> take_block(sizeof(Counted))
-    table.owners = 1
+    cdef CountedTable* table = <CountedTable*> take_block(sizeof(CountedTable))
+    table.owners, table.long_names_mb = 1, 0
     open_table(&table.records)
     return &table.records
 
 
 cdef Records* share_table(Records* table) noexcept nogil:
     """Adds a reference to a table from `new_table`, and returns it."""
-    (<Counted*> table).owners += 1
+    (<CountedTable*> table).owners += 1
     return table
 
 
 cdef void release_table(Records* table) noexcept nogil:
     """Drops a reference. The last one frees the table with its records; lazily, if it has several buckets."""
-    (<Counted*> table).owners -= 1
-    if (<Counted*> table).owners:
+    (<CountedTable*> table).owners -= 1
+    if (<CountedTable*> table).owners:
         return
+    forget_names(table)
     if table.depth:
         let_go(table, _free_some)
     else:
         close_table(table)
-        give_block(<char*> table, sizeof(Counted))
+        give_block(<char*> table, sizeof(CountedTable))
 
 
 cdef bint _free_some(void* table, size_t* at) noexcept nogil:
     if close_some(<Records*> table, at):
         return True
-    give_block(<char*> table, sizeof(Counted))
+    give_block(<char*> table, sizeof(CountedTable))
     return False
 
 
@@ -300,7 +298,7 @@ cdef class Table:
 
     def table_bytes(self):
         """Memory of the table, without its records."""
-        return sizeof(Counted) + table_bytes(self.data)
+        return sizeof(CountedTable) + table_bytes(self.data)
 
     def record_bytes(self, bytes key not None):
         """Memory of a key's record, excluding any object it references; 0 if the key is missing."""
