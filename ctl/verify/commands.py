@@ -73,7 +73,7 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
         pause_s=options["pause"],
         ttl_tolerance_ms=1000 * options["ttl_tolerance"],
         file_format=options["file_format"],
-        skips_oversized=True,
+        splits_oversized=True,
     )
 
     async def verify(on_progress: Callable[[TransferProgress], None]) -> VerifyReport:

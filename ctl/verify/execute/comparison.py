@@ -32,7 +32,7 @@ from ctl.snapshot import Address, keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.text import name_of
 from ctl.verify.execute.content import content_of
-from ctl.verify.execute.oversized import is_oversized
+from ctl.verify.execute.oversized import OUTLINE, Pieces, UnreadableError, plan_pieces
 from ctl.verify.execute.reading import (
     State,
     ask_keys,
@@ -98,7 +98,7 @@ class Comparison:
     `imported`, by the copy's databases. `node` names the copy in differences.
     `shift_of` says for a key by how many milliseconds the copy's clock is ahead of the source's.
     Unless the source `is_whole`, it is one shard of several, and its indexes have only some documents.
-    If it `skips_oversized` values, those for which a side would evict keys are reported as unread.
+    If it `splits_oversized` values, those whose DUMP may evict keys are read in pieces, or left unread.
     """
 
     source: ServerReader
@@ -111,13 +111,14 @@ class Comparison:
     node: str = ""
     shift_of: Callable[[int, bytes], int] | None = None
     is_whole: bool = True
-    skips_oversized: bool = False
+    splits_oversized: bool = False
     imported: Mapping[int, set[bytes]] = field(default_factory=dict)
     report: VerifyReport = field(default_factory=VerifyReport)
     indexes: list[bytes] = field(default_factory=list, init=False)
     _is_idle: bool = field(default=True, init=False)
     _chunk: list[Location] = field(default_factory=list, init=False)
-    _oversized: set[Location] = field(default_factory=set, init=False)
+    _oversized: dict[Location, Pieces] = field(default_factory=dict, init=False)
+    _unread: set[Location] = field(default_factory=set, init=False)
     _suspects: dict[Location, _SuspectKey] = field(default_factory=dict, init=False)
     _undecided: dict[Location, Difference] = field(default_factory=dict, init=False)
 
@@ -247,6 +248,7 @@ class Comparison:
     async def _round(self, locations: list[Location]) -> dict[Location, _SuspectKey]:
         """Returns the keys that were not found equal."""
         batches = []
+        self._oversized = {at: it for at, it in self._oversized.items() if it.length or at in self._unread}
         for db in {db for db, _ in locations}:
             keys = [key for its_db, key in locations if its_db == db]
             batches += [(db, batch) for batch in await self._batches(db, keys)]
@@ -264,14 +266,15 @@ class Comparison:
                 return suspects
 
     async def _batches(self, db: int, keys: list[bytes]) -> list[list[bytes]]:
-        """Each oversized value has one of its own."""
+        """Each oversized value has one of its own. It keeps its pieces, since its digest depends on them."""
         sides = (self.source, db), (self.copy, self.selection.target_db(db) or 0)
         batches, large = await in_batches(sides, keys)
-        for key in sorted(large) if self.skips_oversized else ():
-            if (db, key) not in self._oversized and await is_oversized(sides, key):
-                self._oversized.add((db, key))
-                why = "reading its value may evict keys, unless you raise maxmemory"
-                self.report.unread.append(f"key {name_of(key)!r}: {why}")
+        for key in sorted(large) if self.splits_oversized else ():
+            try:
+                if (db, key) not in self._oversized and (pieces := await plan_pieces(sides, key)):
+                    self._oversized[db, key] = pieces
+            except UnreadableError:
+                self._leave_unread(db, key)
         if not self._oversized:
             return batches
         others = ([key for key in batch if (db, key) not in self._oversized] for batch in batches)
@@ -279,7 +282,17 @@ class Comparison:
 
     async def _states(self, side: ServerReader, db: int, keys: list[bytes]) -> list[State]:
         its_db = db if side is self.source else self.selection.target_db(db) or 0
-        return await read_states(side, its_db, keys, as_outlines=(db, keys[0]) in self._oversized)
+        try:
+            return await read_states(side, its_db, keys, self._oversized.get((db, keys[0])))
+        except UnreadableError:
+            self._leave_unread(db, keys[0])
+            return await read_states(side, its_db, keys, OUTLINE)
+
+    def _leave_unread(self, db: int, key: bytes) -> None:
+        self._unread.add((db, key))
+        self._oversized[db, key] = OUTLINE
+        why = "reading its value may evict keys, unless you raise maxmemory"
+        self.report.unread.append(f"key {name_of(key)!r}: {why}")
 
     async def _writes(self) -> list[str | None] | None:
         """Counters of which one changes with any write to the source; None if it does not report them."""
@@ -318,6 +331,11 @@ class Comparison:
                 suspect.seen = self._fingerprint(original), self._fingerprint(copy)
                 suspect.sightings = before.sightings + 1 if suspect.seen == before.seen else 1
             suspects[db, keys[at]] = suspect
+        pieces = self._oversized.get(location := (db, keys[0]))
+        if pieces == OUTLINE and location not in self._unread:  # equal outlines leave the content to compare
+            suspects.setdefault(location, _SuspectKey(self._suspects.get(location, _SuspectKey()).rounds + 1))
+        elif pieces and pieces.length and suspects:
+            suspects[location].is_huge = True
         return suspects
 
     async def _mismatch(

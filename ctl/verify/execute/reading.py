@@ -23,7 +23,7 @@ from ctl.plan.read_room import reply_bytes, room_bytes
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
-from ctl.verify.execute.oversized import read_outline
+from ctl.verify.execute.oversized import Pieces, read_pieces
 from ctl.verify.execute.side import Command, ServerReader, errors_in, refusal
 from ctl.verify.plan import Definitions, Subject, ValueSummary
 from node.formats.rdb.foreign import MODULE, kind_of
@@ -94,17 +94,17 @@ async def in_batches(
 
 
 async def read_states(
-    side: ServerReader, db: int, keys: Sequence[bytes], *, as_outlines: bool = False
+    side: ServerReader, db: int, keys: Sequence[bytes], pieces: Pieces | None = None
 ) -> list[State]:
     if not await side.has_database(db):
         return [ABSENT] * len(keys)
-    values, expiries = await ask_keys(
-        side, db, ["TYPE" if as_outlines else "DUMP", side.expiry_command], keys
-    )
+    values, expiries = await ask_keys(side, db, ["TYPE" if pieces else "DUMP", side.expiry_command], keys)
     if not side.has_expiretime:
         expiries = [ms if ms < 0 else side.now_ms + ms for ms in expiries]
-    if as_outlines:
-        return [(await read_outline(side, db, key), ms) for key, ms in zip(keys, expiries, strict=True)]
+    if pieces:
+        return [
+            (await read_pieces(side, db, key, pieces), ms) for key, ms in zip(keys, expiries, strict=True)
+        ]
     series = [at for at, value in enumerate(values) if value and value[0] == MODULE and _is_series(value)]
     for start in range(0, len(series), _SERIES_PER_BATCH):
         some = series[start : start + _SERIES_PER_BATCH]

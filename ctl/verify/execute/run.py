@@ -46,7 +46,7 @@ class VerifyOptions:
     pause_s: float | None = None
     ttl_tolerance_ms: int = 0
     file_format: FileFormat | None = None
-    skips_oversized: bool = False
+    splits_oversized: bool = False
 
     def comparison(
         self, source: ServerReader, copy: ServerReader, caught_up: Callable[[], Awaitable[None]]
@@ -58,7 +58,7 @@ class VerifyOptions:
             self.selection,
             self.allows_extra,
             self.ttl_tolerance_ms,
-            skips_oversized=self.skips_oversized,
+            splits_oversized=self.splits_oversized,
         )
 
 

@@ -28,7 +28,7 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
     """A refused command is only a doubt, since a failover needs no permission to read keys.
     They are counted then.
 
-    Search indexes do not count: Shoal sends none to other servers. Raises CtlError.
+    Search indexes do not count: Shoal sends none to other servers. Raises CtlError, also for an unread value.
     """
     assert primary.view is not None, "it answered"
     assert replica.view is not None, "its link is up"
@@ -54,7 +54,7 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
         source = await open_server(fleet, primary.view.address, check.timeout_s)
         copy = await open_server(fleet, replica.view.address, check.timeout_s)
         comparison = Comparison(
-            source, copy, caught_up, ignores=is_unreadable, is_whole=False, skips_oversized=True
+            source, copy, caught_up, ignores=is_unreadable, is_whole=False, splits_oversized=True
         )
         report = comparison.report
         try:
@@ -67,10 +67,12 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
             doubt = error.text.rstrip(".")
             if not report.differences and (lacking := await _lacking_keys(source, copy)):
                 return ReplicaVerdict(lacking, doubt)
-    doubt = "; ".join(filter(None, [doubt, *report.unread[:1], *report.evicted])).rstrip(".")
+    doubt = "; ".join(filter(None, [doubt, *report.evicted])).rstrip(".")
     if report.undecided:
         doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"
     found = [each for each in report.differences if each.subject in ("key", "library")]
+    if report.unread and not found:
+        raise CtlError(f"{replica.name} may differ from its primary in {report.unread[0]}", f"{HOW_TO_SKIP}.")
     return ReplicaVerdict(f"{found[0]}{', and more' if found[1:] else ''}" if found else "", doubt)
 
 

@@ -88,7 +88,7 @@ def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Ser
 def test_a_comparison_reports_its_evictions(ctl: Any, run: Callable[..., str], full: Server) -> None:
     add_large_value(full)
     assert "evict" not in run("import", "--yes")
-    assert "not compared: key 'large'" in run("verify", status=1)
+    run("verify")
     send(ctl.cluster.nodes[0].port, "APPEND large x")
     assert "string of length 8,000,002" in run("verify", status=1)
     assert full.call("DBSIZE") == 101
@@ -96,18 +96,45 @@ def test_a_comparison_reports_its_evictions(ctl: Any, run: Callable[..., str], f
     assert "evicted meanwhile" in run("verify", "--ignore-extra", status=1)
 
 
-def test_a_replica_is_compared_without_a_value_above_the_room(ctl: Any, tmp_path: Path) -> None:
+def test_values_above_the_room_are_compared_in_pieces(
+    ctl: Any, run: Callable[..., str], full: Server
+) -> None:
+    full.call("CONFIG", "SET", "maxmemory", 0)
+    for number in range(1, 301):
+        for line in ("APPEND a", "RPUSH l", "SADD s", f"HSET h {number}", "ZADD z 0.1", f"XADD x {number} f"):
+            full.call(*line.split(), os.urandom(10_000))
+    send(full.port, "SADD s old", "ZADD z 1 m", "XGROUP CREATE x g 0", "XCLAIM x g one 0 7 FORCE JUSTID")
+    run("import", "--yes")
+    full.call("CONFIG", "SET", "maxmemory", send(full.port, "INFO")["used_memory"] + (2 << 20))
+    run("verify")
+    port = ctl.cluster.nodes[0].port
+    send(port, "SETRANGE a 2999990 different", "LSET l -1 x", "SREM s old", "SADD s new", "ZADD z 2 m")
+    send(port, "HEXPIRE h 9999 FIELDS 1 7", "XCLAIM x g other 0 7 JUSTID")
+    said = run("verify", status=1)
+    assert said.count("the value differs") == 4
+    assert "the TTLs of its fields differ" in said
+    assert "its consumer groups differ" in said
+    assert full.call("DBSIZE") == 106
+
+
+@pytest.mark.parametrize("kind", ["equal", "different", "unreadable"])
+def test_a_replica_needs_an_equal_value_above_the_room(ctl: Any, tmp_path: Path, kind: str) -> None:
     with Cluster(shards=1, replicas=1, server=program("redis-server")) as cluster:
         primary, replica = cluster.nodes
+        if kind == "unreadable":
+            for _ in range(40):  # far above the average, and all in the first piece
+                primary.call("RPUSH", "wide", os.urandom(100_000))
+            primary.call("RPUSH", "wide", *range(2000))
         add_large_value(primary)
-        wait_until(lambda: replica.call("DBSIZE"))
+        wait_until(lambda: replica.call("KEYS", "large"))
+        if kind == "different":
+            script = "redis.set_repl(redis.REPL_NONE) redis.call('SETRANGE', KEYS[1], 7, 'x')"
+            primary.call("EVAL", script, 1, "large")
         primary.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
-        primary.call("CONFIG", "SET", "rdbcompression", "yes")
-        ctl("verify", "--addr", primary.address)  # the replica shows that the payload is small
-        primary.call("CONFIG", "SET", "rdbcompression", "no")
         for verb in (("backup", str(tmp_path / "b"), "--from-replicas"), ("failover", replica.address)):
-            assert "'large'" in ctl(*verb, "--addr", primary.address)
-        assert replica.call("EXISTS", "large")
+            said = ctl(*verb, "--addr", primary.address, status=int(kind != "equal"))
+            assert ("'large'" in said, "'wide'" in said) == (kind == "different", kind == "unreadable")
+        assert not send(primary.port, "INFO")["evicted_keys"]
 
 
 def test_small_keys_of_another_database_hide_no_unmeasured_values(ctl: Any, create: Create) -> None:
