@@ -114,7 +114,7 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     origin = _origin(source, order, options["file_format"], as_json=as_json)
     plan = run(lambda: inspect_target(order, origin))
     if dry_run:
-        show_dry_run(plan, partial(predict, order, origin, plan.risks), "import", as_json=as_json)
+        show_dry_run(plan, partial(predict, order, origin), "import", as_json=as_json)
         return
     wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
     if not options["yes"]:

@@ -7,12 +7,13 @@ filled meanwhile. Any other eviction counts as a loss.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from ctl.plan.capacity import NEARLY_FULL, Capacity, exempts_buffers
 from ctl.plan.sizes import size
-from ctl.snapshot import Address
+from ctl.plan.steps import PlanError
+from ctl.snapshot import Address, keys_by_database, lasting_keys
 from ctl.text import count
 
 NOTIFICATION_BYTES = 32 << 20  # the default output limit of a subscriber
@@ -59,6 +60,14 @@ def backlog_risks(node: Address, info: Mapping[str, str]) -> list[str]:
 
 def notification_risks(node: Address, info: Mapping[str, str]) -> list[str]:
     return read_risks(node, info, "unread notifications", NOTIFICATION_BYTES, "import while writes are few.")
+
+
+def require_no_risks(info: Mapping[str, str], risks: Sequence[str], override: str = "") -> None:
+    """Raises PlanError for the first of a node's `read_risks`, unless its policy spares all of its keys."""
+    spared = lasting_keys(info) if info.get("maxmemory_policy", "").startswith("volatile") else 0
+    if risks and sum(keys_by_database(info).values()) > spared:
+        text, _, remedy = risks[0].rpartition(". ")
+        raise PlanError(text, f"{remedy} {override}".strip())
 
 
 class Evictions(NamedTuple):

@@ -60,7 +60,7 @@ from ctl.inspection import user_digest
 from ctl.plan.clocks import offset_from_ctl_ms
 from ctl.plan.engines import replica_version
 from ctl.plan.failover import COPY_AGAIN
-from ctl.plan.read_room import Evictions, room_bytes
+from ctl.plan.read_room import Evictions, require_no_risks, room_bytes
 from ctl.plan.steps import Event, Note
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from ctl.text import count, listed, span
@@ -139,7 +139,7 @@ async def plan_backup(ask: BackupRequest) -> tuple[ShardSource, ...]:
 async def _complete_sources(
     fleet: Fleet, snapshot: ClusterSnapshot, ask: BackupRequest
 ) -> tuple[tuple[ShardSource, ...], list[str]]:
-    """The sources, and notes on them. Raises CtlError if a replica lacks data of its primary."""
+    """The sources, and notes on them. Raises CtlError if a replica lacks data, or a sync would evict keys."""
     sources, notes = [*choose_sources(snapshot, replicas=ask.from_replicas)], list[str]()
     await _require_current(fleet, tuple(sources), ask.timeout_s)
 
@@ -155,6 +155,8 @@ async def _complete_sources(
         elif await needs_comparison(ask.credentials, each.primary, each.giver):
             sources[at] = ShardSource(each.primary, each.primary)
             notes.append(f"{each.primary.name} gave its own snapshot, since its replica may lack writes.")
+        if view := sources[at].giver.view:
+            require_no_risks(view.info, sources[at].risks)
     return tuple(sources), notes
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 
 from ctl.backup.execute.keys import commands_of
@@ -21,7 +21,6 @@ from ctl.backup.plan.backup import TransferProgress
 from ctl.execute.fleet import Fleet
 from ctl.importing.execute.files import cluster_offset_ms
 from ctl.importing.execute.run import ImportOptions, read_servers, unmoved
-from ctl.importing.execute.source_room import require_harmless_dry_run
 from ctl.importing.execute.users import copy_users, give_user
 from ctl.sources.plan.origin import DataSource
 
@@ -29,11 +28,9 @@ from ctl.sources.plan.origin import DataSource
 async def predict(
     order: ImportOptions,
     origin: DataSource,
-    risks: Iterable[str],
     on_progress: Callable[[TransferProgress], None],
 ) -> Prediction:
-    """Returns how an import would end now. `risks` are those of its plan. Raises CtlError."""
-    require_harmless_dry_run(order, risks)
+    """Returns how an import would end now. Raises CtlError."""
     meter, existing = TransferMeter(on_progress, f"reading {origin.title}"), order.into.existing
     async with dry_run_target(order.into, "import") as target:
         routes, outcome = target.routes, target.prediction.outcome

@@ -8,13 +8,19 @@ from functools import partial
 
 import trio
 
-from ctl.errors import CtlError
 from ctl.execute.dump_batches import exact_usages
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.execute.scan import Scan
 from ctl.importing.execute.run import SCAN_KEYS, ImportOptions
-from ctl.plan.read_room import backlog_risks, notification_risks, read_risks, reply_bytes, room_bytes
+from ctl.plan.read_room import (
+    backlog_risks,
+    notification_risks,
+    read_risks,
+    reply_bytes,
+    require_no_risks,
+    room_bytes,
+)
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import databases_to_scan
 from ctl.text import name_of
@@ -25,12 +31,13 @@ _LEAVE_OUT = "leave such keys out with --exclude."
 
 
 async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Address]) -> list[str]:
+    """Warnings. Raises PlanError if an eviction is likely."""
     risks: list[str] = []
 
     async def one(node: Address) -> None:
         info = await read_info(fleet, node)
         if not order.scans:
-            risks.extend(backlog_risks(node, info))
+            risks.extend(_accepted(order, info, backlog_risks(node, info)))
         elif order.follows:
             risks.extend(notification_risks(node, info))
         free_bytes = room_bytes(node, info)
@@ -41,11 +48,10 @@ async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Add
     return sorted(risks)
 
 
-def require_harmless_dry_run(order: ImportOptions, risks: Iterable[str]) -> None:
-    """Raises CtlError if it would read a value above the room. Nobody has confirmed its plan."""
-    for risk in risks:
-        if risk.endswith(_LEAVE_OUT) and order.scans and not order.into.ignore_maxmemory:
-            raise CtlError("the dry run has read no value", f"{risk} --ignore-maxmemory reads it anyway.")
+def _accepted(order: ImportOptions, info: Mapping[str, str], risks: list[str]) -> list[str]:
+    if not order.into.ignore_maxmemory:
+        require_no_risks(info, risks, "--ignore-maxmemory goes on anyway, and lets the cluster evict too.")
+    return risks
 
 
 async def _value_risks(
@@ -57,7 +63,9 @@ async def _value_risks(
         return read_risks(
             node, info, "values of unknown size", int(info["used_memory"]), "allow MEMORY USAGE."
         )
-    return read_risks(node, info, f"a DUMP of {name_of(key)!r}", reply_bytes(size_bytes), _LEAVE_OUT)
+    risks = read_risks(node, info, f"a DUMP of {name_of(key)!r}", reply_bytes(size_bytes), _LEAVE_OUT)
+    reads_all = order.scans or order.cuts_over
+    return _accepted(order, info, risks) if reads_all else risks
 
 
 async def _largest_value(

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from archiving import Archiver
 from ctl.execute.replication_link import open_link
 from ctl.execute.slots.eviction_watch import EvictionWatch
 from programs import program
@@ -79,7 +80,10 @@ def test_a_dry_run_does_not_read_a_value_above_the_room(run: Callable[..., str],
 @pytest.mark.parametrize("options", ["--scan", "--cutover", "--scan --cutover"])
 def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Server, options: str) -> None:
     add_large_value(full)
-    said = run("import", *options.split(), "--yes", status=1)
+    for last in ("--dry-run", "--yes"):
+        assert "--ignore-maxmemory" in run("import", *options.split(), last, status=1)
+    assert full.call("DBSIZE") == 101
+    said = run("import", *options.split(), "--yes", "--ignore-maxmemory", status=1)
     assert "a DUMP of 'large'" in said
     assert "evicted meanwhile" in said
     assert full.call("DEL", "absent") == 0  # it accepts writes
@@ -177,10 +181,42 @@ def test_a_full_cache_is_imported_although_it_evicts(run: Callable[..., str], fu
 
 
 def test_plans_warn_of_buffers(ctl: Any, run: Callable[..., str], full: Server, tmp_path: Path) -> None:
-    full.call("CONFIG", "SET", "repl-backlog-size", "10mb")
+    full.call("CONFIG", "SET", "repl-backlog-size", "10mb", "maxmemory-policy", "volatile-lru")
     assert "unread notifications" in run("import", "--scan", "--live", "--dry-run")
     assert "repl-backlog-size" in ctl("backup", str(tmp_path / "b"), "--addr", full.address, "--dry-run")
     assert "repl-backlog-size" in run("import", "--dry-run")
+
+
+def test_a_backlog_above_the_room_is_refused(
+    ctl: Any, run: Callable[..., str], full: Server, tmp_path: Path
+) -> None:
+    full.call("CONFIG", "SET", "repl-backlog-size", "10mb")
+    for options in ([], ["--dry-run"], ["--follow"]):
+        assert "repl-backlog-size" in ctl(
+            "backup", str(tmp_path / "b"), "--addr", full.address, *options, status=1
+        )
+    for option in ("--dry-run", "--yes"):
+        assert "repl-backlog-size" in run("import", option, status=1)
+    assert not send(full.port, "INFO")["repl_backlog_active"]
+    run("import", "--yes", "--ignore-maxmemory")
+
+
+@pytest.mark.parametrize("policy", ["volatile-lru", "allkeys-lru"])
+def test_the_archiver_warns_of_its_backlog_and_reports_evictions(
+    full: Server, tmp_path: Path, policy: str
+) -> None:
+    send(
+        full.port,
+        "CONFIG SET repl-backlog-size 10mb maxmemory-policy volatile-lru repl-diskless-sync-delay 0",
+    )
+    with Archiver(tmp_path / "b", "--addr", full.address) as archiver:
+        assert "repl-backlog-size" in archiver.output
+        full.call("CONFIG", "SET", "maxmemory-policy", policy)
+        evicts = policy == "allkeys-lru"
+        for _ in range(100 if evicts else 10):
+            full.call("SET", "same", bytes(60_000))
+        assert archiver.stop() == evicts
+        assert ("has evicted keys" in archiver.output) == evicts
 
 
 @pytest.mark.parametrize("module", ["backup.execute.take", "importing.execute.run"])
@@ -194,11 +230,11 @@ def test_evictions_before_a_snapshot_are_a_failure(
 ) -> None:
     async def after_writes(*arguments: Any, **options: Any) -> Any:
         link = await open_link(*arguments, **options)
+        full.call("CONFIG", "SET", "repl-backlog-size", "10mb")
         for _ in range(100):  # they fill only the backlog
             full.call("SET", "same", bytes(60_000))
         return link
 
-    full.call("CONFIG", "SET", "repl-backlog-size", "10mb")
     monkeypatch.setattr(f"ctl.{module}.open_link", after_writes)
     if module.startswith("backup"):
         assert "evicted" in ctl("backup", str(tmp_path / "b"), "--addr", full.address, status=1)

@@ -14,6 +14,7 @@ from contextlib import aclosing
 
 import trio
 
+from ctl.backup.execute.archive.backlogs import Backlogs
 from ctl.backup.execute.archive.recorder import Recorder
 from ctl.backup.execute.archive.topology import Topology
 from ctl.backup.execute.take import BackupRequest, take_shard
@@ -23,18 +24,16 @@ from ctl.backup.plan.archive.records import Chunk, Position
 from ctl.backup.plan.backup import ShardSource, best_replica
 from ctl.errors import CtlError
 from ctl.execute.fleet import concurrently
-from ctl.execute.flushes import read_info
 from ctl.execute.gather import reply_text
 from ctl.execute.replication_link import (
     ReplicationPosition,
     SyncRefusedError,
     continue_link,
     read_stream,
-    start_backlog,
 )
 from ctl.execute.successors import needs_comparison
 from ctl.plan.engines import SHOAL_AS_REPLICA
-from ctl.plan.read_room import backlog_risks
+from ctl.plan.steps import PlanError
 from ctl.snapshot import Member, parse_info
 from node.resp.client import LinkError, ReplyError
 
@@ -58,13 +57,20 @@ class PrimaryFollower:
     """`end` is the position that the link has reached; None without a link."""
 
     def __init__(
-        self, primary: Member, topology: Topology, recorder: Recorder, ask: BackupRequest, on_event: OnEvent
+        self,
+        primary: Member,
+        topology: Topology,
+        recorder: Recorder,
+        backlogs: Backlogs,
+        ask: BackupRequest,
+        on_event: OnEvent,
     ) -> None:
         self.end: Position | None = None
         self.scope = trio.CancelScope()
         self._first_seen = primary
         self._topology = topology
         self._recorder = recorder
+        self._backlogs = backlogs
         self._ask = ask
         self._on_event = on_event
 
@@ -96,9 +102,14 @@ class PrimaryFollower:
         assert source.address is not None, "a source answers"
         info = await self._info(source)
         if info["repl_backlog_active"] == "0":
-            for risk in backlog_risks(source.address, await read_info(fleet, source.address)):
-                self._on_event(Problem(risk))
-            await start_backlog(fleet, source.address, timeout_s=timeout_s)
+            try:
+                await self._backlogs.start(fleet, source.address, timeout_s)
+            except PlanError as error:
+                if not self._recorder.has_started:
+                    raise
+                raise _DetachedError(
+                    f"{source.name} has no room for a backlog. {error.hint}".rstrip(".")
+                ) from error
             return
         parent = resume_from(info, self._recorder.end_of)
         stream, offset = info["master_replid"], int(info["master_repl_offset"])
