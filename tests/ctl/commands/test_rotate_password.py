@@ -16,6 +16,7 @@ import pytest
 from redis import AuthenticationError, Redis
 
 from applications import Application, takes
+from ctl.execute.autopilot_status import REPORTS
 from ctl.plan.passwords import hash_of
 from programs import program
 from verbs import DEADLINE_S, read_until
@@ -120,6 +121,14 @@ def is_asked_at(client: Redis, port: int) -> bool:
 def role(port: int) -> str:
     with Redis(port=port, password=NEW) as client:
         return str(client.info("replication")["role"])
+
+
+def test_the_autopilot_is_named_without_its_status(ctl: Any, free_run: Callable[[int], int]) -> None:
+    [port] = create(ctl, free_run(1), "--replicas", "0", nodes=1)
+    with Redis(port=port, password=OLD, client_name=f"{REPORTS}:%7B%22who%22%7D") as client:
+        client.ping()
+        with begun(ctl) as changing:
+            read_until(changing, "the old password: shoal-ctl:autopilot at 127.0.0.1:")
 
 
 def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callable[[int], int]) -> None:
