@@ -28,6 +28,8 @@ from node.resp.client import LinkError, ReplyError
 
 KEY_BYTES = 100
 """Roughly what a key needs beyond its name and value."""
+MEMBER_BYTES = 48
+"""Roughly what each argument of SADD, HSET or ZADD needs beyond its length."""
 GROWTH = 2
 """Allows for values that are larger in memory than as they are sent, or in other servers than in Shoal."""
 STRING_GROWTH = 1.25
@@ -67,11 +69,37 @@ def _needed_bytes(command: Arguments, capacity: Capacity, limits: Limits) -> int
                 return KEY_BYTES + len(key) + (size_bytes if capacity.is_shoal else elsewhere_bytes)
             if not (capacity.compresses and size_bytes in COMPRESSIBLE_BYTES):
                 return KEY_BYTES + len(key) + int(STRING_GROWTH * size_bytes)
+        case [bytes(name), *_] if name.lower() in (b"sadd", b"hset", b"hmset", b"zadd"):
+            return MEMBER_BYTES * len(command) + GROWTH * _sent_bytes(command)
     return KEY_BYTES + GROWTH * _sent_bytes(command)
 
 
-def _surely_fit(commands: Sequence[Arguments], capacity: Capacity) -> bool:
-    most_bytes = sum(PORTIONS * KEY_BYTES + GROWTH_MAX * _sent_bytes(each) for each in commands)
+def _string_ends(commands: Sequence[Arguments]) -> dict[bytes, int]:
+    """The lengths to which the offsets in replicated commands pad strings, by key."""
+    ends: dict[bytes, int] = {}
+    for command in commands:
+        match command:
+            case [bytes(name), bytes(key), *_] if name.lower() in (b"setrange", b"setbit", b"bitfield"):
+                argv = [each.lower() for each in command if isinstance(each, bytes)]
+                ends[key] = max(ends.get(key, 0), _offset_bytes(argv))
+    return ends
+
+
+def _offset_bytes(argv: Sequence[bytes]) -> int:
+    if argv[0] != b"bitfield":
+        return int(argv[2]) // (8 if argv[0] == b"setbit" else 1)
+    bits = (
+        int(offset[1:]) * int(kind[1:]) if offset.startswith(b"#") else int(offset)
+        for operation, kind, offset in zip(argv[2:], argv[3:], argv[4:], strict=False)
+        if operation in (b"set", b"incrby")
+    )
+    return max(bits, default=0) // 8
+
+
+def _surely_fit(commands: Sequence[Arguments], capacity: Capacity, padding_bytes: int = 0) -> bool:
+    most_bytes = padding_bytes + sum(
+        PORTIONS * KEY_BYTES + GROWTH_MAX * _sent_bytes(each) for each in commands
+    )
     return not capacity.shortage(MARGIN_BYTES + most_bytes) and not any(map(_has_any_size, commands))
 
 
@@ -109,16 +137,31 @@ class EvictionWatch:
     async def require_no_evictions(self, node: Address) -> None:
         await self._capacity_of(node)
 
-    async def check(self, node: Address, commands: Sequence[Arguments]) -> None:
+    async def check(self, node: Address, commands: Sequence[Arguments], db: int = 0) -> None:
         """Raises CtlError if `commands` do not fit on `node`."""
-        if (capacity := await self._capacity_of(node)) is None or _surely_fit(commands, capacity):
+        if (capacity := await self._capacity_of(node)) is None:
+            return
+        ends = _string_ends(commands)
+        if _surely_fit(commands, capacity, GROWTH * sum(ends.values())):
             return
         is_over = capacity.used_bytes > capacity.limit_bytes
         if is_over and not commands:
             raise CtlError(f"{node} is above its maxmemory and is about to evict keys", REMEDY)
         limits = await self._limits_of(node)
-        if shortage := capacity.shortage(sum(_needed_bytes(each, capacity, limits) for each in commands)):
+        needed_bytes = sum(_needed_bytes(each, capacity, limits) for each in commands)
+        if shortage := capacity.shortage(needed_bytes + await self._padding_bytes(node, db, ends)):
             raise CtlError(shortage + ", so it may now evict keys" * is_over, REMEDY)
+
+    async def _padding_bytes(self, node: Address, db: int, ends: dict[bytes, int]) -> int:
+        if not ends:
+            return 0
+        try:
+            replies = await self._fleet.pipeline(node, [("STRLEN", key) for key in ends], db=db)
+        except (LinkError, ReplyError):
+            return 0  # sending the commands reports this
+        lengths = (each if isinstance(each, int) else 0 for each in replies)
+        gaps = (max(end - length, 0) for end, length in zip(ends.values(), lengths, strict=True))
+        return int(STRING_GROWTH * sum(gaps))
 
     async def check_anew(self, node: Address) -> None:
         """Raises CtlError if the node is above its limit, even one that it has got since the first look."""

@@ -135,6 +135,8 @@ class StreamApplier:
         self._selection = into.databases.selection
         self._is_filtered = self._selection.filters_keys
         self._not_repeated = rules.NOT_REPEATABLE | (set() if into.target.keeps_expired else rules.RENEWING)
+        if into.target.prevents_evictions:  # a copy is measured before it is written
+            self._not_repeated |= rules.OF_ANY_SIZE
         self._plain = {name for name, info in into.table.items() if info.has_one_key}
         self._plain -= {name for name in self._plain if rules.is_special(name)} | self._not_repeated
         self._plain.discard(b"zremrangebylex")

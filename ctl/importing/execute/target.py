@@ -39,6 +39,7 @@ from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE
+from ctl.plan.capacity import Capacity
 from ctl.plan.loss_signs import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics
 from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
@@ -86,6 +87,9 @@ class LiveTarget(SlotRouter):
         self.own_keys: dict[int, set[bytes]] = defaultdict(set)
         self.replaced_count, self.last_replaced = 0, b""  # of own keys
         self.keeps_expired = False
+        self.prevents_evictions = not may_evict and any(
+            Capacity.of(view.address, view.info).evicts for view in snapshot.views
+        )
         self.has_used_defaults = False  # of filters or time series, in a repeated command
         self.has_transactions = False  # or scripts, whose writes are replicated as one
         self.copies_new_keys = False  # since only the source allows transactions
@@ -217,7 +221,7 @@ class LiveTarget(SlotRouter):
     async def _exchange(self, node: Address, db: int, commands: Sequence[Command]) -> list[Reply]:
         await self._hold_lock()
         if self._watch is not None:
-            await self._watch.check(node, commands)
+            await self._watch.check(node, commands, db)
         try:
             client = await self._client(node, db)
             return await pipeline_of_any_size(client, commands, CALL_TIMEOUT_S)

@@ -119,20 +119,48 @@ def test_a_replica_whose_lists_have_plain_ends_is_promoted(ctl: Any, free_run) -
     assert_nothing_evicted(replica)
 
 
-def test_a_live_import_says_that_it_has_overfilled_a_cache(ctl: Any, free_run) -> None:
-    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port := free_run(1)))
+def import_live(ctl: Any, port: int, line: str, then: str = "") -> str:
+    """Follows these writes into a cache with room for 4 MB more, until the import fails."""
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port))
     target = Redis(port=port, socket_timeout=60)
-    target.config_set("maxmemory", "7mb", "maxmemory-policy", "allkeys-lru")
+    target.config_set("maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")
     with Node(config={"repl-diskless-sync-delay": 0}) as node, ThreadPoolExecutor() as pool:
-        node.call("SET", "first", 1)
+        node.call("SETRANGE", "first", 8 << 20, 1)
 
         def write() -> None:
             wait_until(lambda: target.exists("first"))
-            node.call("SETBIT", "long", 100 << 20, 1)
-            wait_until(lambda: "cmdstat_setbit" in target.info("commandstats"))
-            node.call("SET", "last", 1)
+            target.config_set("maxmemory", target.info()["used_memory"] + (4 << 20))
+            node.call("SETBIT", "first", 60 << 20, 1)  # needs no room
+            wait_until(lambda: target.getbit("first", 60 << 20))
+            node.call(*line.split())
+            if then:
+                wait_until(lambda: f"cmdstat_{line.split()[0].lower()}" in target.info("commandstats"))
+                node.call(*then.split())
 
         writing = pool.submit(write)
         said = ctl("import", f"127.0.0.1:{node.port}", "--live", "--yes", status=1)
         writing.result()
-    assert "may now evict keys" in " ".join(said.split())
+    return " ".join(said.split())
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "SETBIT long 100000000 1",
+        "SETRANGE first 20000000 x",
+        "BITFIELD long GET u8 0 SET u32 #3000000 1",
+        "BITOP NOT {first}long first",
+        "BF.RESERVE long 0.01 10000000",
+        pytest.param(f"ZADD long 1 {' 1 '.join(map(str, range(200_000)))}", id="ZADD"),
+    ],
+)
+def test_a_live_import_stops_before_a_short_command_overfills_a_cache(ctl: Any, free_run, line: str) -> None:
+    said = import_live(ctl, port := free_run(1), line)
+    assert "has no room" in said
+    assert "may now evict" not in said
+    assert_nothing_evicted(Redis(port=port))
+
+
+def test_a_live_import_says_that_it_has_overfilled_a_cache(ctl: Any, free_run) -> None:
+    lines = "BF.INSERT long CAPACITY 10000000 ITEMS x", "SET last 1"
+    assert "may now evict keys" in import_live(ctl, free_run(1), *lines)
