@@ -67,6 +67,20 @@ def test_doctor_recommends_protecting_a_queue(ctl: Any, free_run, free_port) -> 
     assert not advice()
 
 
+def test_a_replica_with_larger_encodings_takes_over_and_evicts_nothing(ctl: Any, free_run) -> None:
+    ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
+    ctl("set-config", "maxmemory", "12mb", "maxmemory-policy", "allkeys-lru", "--yes")
+    primary, replica = Redis(port=port), Redis(port=port + 1)
+    primary.config_set("list-compress-depth", 1)
+    for _ in range(20):
+        primary.rpush("list", *[bytes(1000)] * 1000)
+    primary.set("filler", bytes(9_500_000))
+    wait_until(lambda: replica.info().get("mem_copy_deferred", 0) > 17 << 20)
+    ctl("failover", str(port))
+    replica.set("new", bytes(100_000))
+    assert (replica.info()["evicted_keys"], replica.llen("list")) == (0, 20_000)
+
+
 def test_no_node_gets_keys_that_only_it_would_evict(ctl: Any, free_run) -> None:
     ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
     ctl("set-config", "maxmemory", "12mb", "maxmemory-policy", "allkeys-lru", "--yes")
@@ -75,15 +89,6 @@ def test_no_node_gets_keys_that_only_it_would_evict(ctl: Any, free_run) -> None:
     def refusal() -> str:
         assert primary.wait(1, 60_000) == 1
         return ctl("failover", str(port), status=1)
-
-    primary.config_set("list-compress-depth", 1)
-    for _ in range(20):
-        primary.rpush("list", *[bytes(1000)] * 1000)
-    assert "would evict keys" in refusal()
-    primary.ltrim("list", 0, 3000)
-    primary.set("filler", bytes(9_500_000))  # the replica is now less than a quarter larger, plus 2 MB
-    assert "would evict keys" in refusal()
-    primary.flushall()
 
     primary.config_set("maxmemory-policy", "volatile-lru")
     primary.set("job", 1)
