@@ -190,7 +190,12 @@ class Archiver:
             self._followers.pop(node_id).scope.cancel()
         for node_id in primaries.keys() - self._followers.keys():
             follower = PrimaryFollower(
-                primaries[node_id], self._topology, self._recorder, self._backlogs, self._ask, self._on_event
+                primaries[node_id],
+                self._topology,
+                self._recorder,
+                self._backlogs,
+                ask=self._ask,
+                on_event=self._on_event,
             )
             self._followers[node_id] = follower
             nursery.start_soon(follower.run)

@@ -62,6 +62,7 @@ class PrimaryFollower:
         topology: Topology,
         recorder: Recorder,
         backlogs: Backlogs,
+        *,
         ask: BackupRequest,
         on_event: OnEvent,
     ) -> None:
