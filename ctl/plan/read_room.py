@@ -14,7 +14,7 @@ from ctl.plan.capacity import NEARLY_FULL, Capacity, exempts_buffers
 from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, keys_by_database, lasting_keys
-from ctl.text import count
+from ctl.text import count, name_of
 
 NOTIFICATION_BYTES = 32 << 20  # the default output limit of a subscriber
 EVICTED = "It had room before, so ctl's reading may be the cause. Raise maxmemory there."
@@ -51,6 +51,17 @@ def read_risks(node: Address, info: Mapping[str, str], what: str, size_bytes: in
         f"{node} may evict keys for {what} (up to {size(size_bytes)}), since it has only {size(free_bytes)} "
         f"free. Raise maxmemory there, or {remedy}"
     ]
+
+
+def may_lack_room(node: Address, info: Mapping[str, str]) -> bool:
+    """Whether the node has enough data for one value to exceed its room."""
+    free_bytes = room_bytes(node, info)
+    return free_bytes is not None and free_bytes < reply_bytes(int(info.get("used_memory", 0)))
+
+
+def dump_risks(node: Address, info: Mapping[str, str], key: bytes, size_bytes: int) -> list[str]:
+    what = f"a DUMP of {name_of(key)!r}"
+    return read_risks(node, info, what, reply_bytes(size_bytes), "leave such keys out with --exclude.")
 
 
 def backlog_risks(node: Address, info: Mapping[str, str]) -> list[str]:

@@ -124,7 +124,9 @@ class StreamApplier:
         find_keys: Callable[[Sequence[Argv]], Awaitable[list[KeyFinder]]],
         shift_ms: int,
         owned: OwnedKeyFilter | None,
+        source_info: Callable[[], Awaitable[Mapping[str, str]]],
     ) -> None:
+        self._source_info = source_info
         self._shift_ms = shift_ms
         self._owned = owned
         self.recent = RecentWrites()
@@ -135,11 +137,11 @@ class StreamApplier:
         self._selection = into.databases.selection
         self._is_filtered = self._selection.filters_keys
         self._not_repeated = rules.NOT_REPEATABLE | (set() if into.target.keeps_expired else rules.RENEWING)
-        if into.target.prevents_evictions:  # a copy is measured before it is written
-            self._not_repeated |= rules.OF_ANY_SIZE
+        self._needing_room = rules.OF_ANY_SIZE if into.target.prevents_evictions else frozenset()
+        self._has_ample_room = False  # otherwise their results are copied, which measures them
         self._plain = {name for name, info in into.table.items() if info.has_one_key}
         self._plain -= {name for name in self._plain if rules.is_special(name)} | self._not_repeated
-        self._plain.discard(b"zremrangebylex")
+        self._plain -= {b"zremrangebylex", *self._needing_room}
         self.reset_stream()
         self.select(0)
 
@@ -166,6 +168,8 @@ class StreamApplier:
         names = [argv[0].lower() for argv in commands]
         self._target.has_used_defaults |= any(name.startswith(_WITH_DEFAULTS) for name in set(names))
         self._target.has_transactions |= not {b"multi", *_SCRIPTS}.isdisjoint(names)
+        if not self._needing_room.isdisjoint(names):
+            self._has_ample_room = await self._target.has_room_for_all(await self._source_info())
         plain = self._plain
         unknown = [at for at, name in enumerate(names) if name not in plain and not rules.is_special(name)]
         keys = dict(zip(unknown, await self._find_keys([commands[at] for at in unknown]), strict=True))
@@ -274,7 +278,7 @@ class StreamApplier:
         elif keys is None:
             for part in rules.split(argv):
                 self._add(database, part)
-        elif name in self._not_repeated:
+        elif name in self._not_repeated or (name in self._needing_room and not self._has_ample_room):
             self.mark_stale(self._selected, keys.written)
         elif len(keys.used) == 1:
             if name == b"zremrangebylex":

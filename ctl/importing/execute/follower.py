@@ -29,7 +29,7 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import RestoreResult
 from ctl.backup.plan.stream import Argv
 from ctl.errors import CtlError
-from ctl.execute.dump_batches import within_room
+from ctl.execute.flushes import read_info
 from ctl.execute.gather import refused
 from ctl.execute.rdb import READ_BYTES, Entry
 from ctl.execute.replication_link import (
@@ -46,6 +46,7 @@ from ctl.importing.execute.discarded import save_keys
 from ctl.importing.execute.run import (
     ImportOptions,
     ShiftingCutter,
+    dump_batches,
     entries_of,
     knows_deadlines,
     owned_by,
@@ -208,7 +209,13 @@ class SourceFollower(Follower):
 
     def __init__(self, shard: FollowedShard) -> None:
         super().__init__(shard)
-        self._applier = StreamApplier(shard.into, self._find_keys, shard.shift.by_ms, self._owned)
+        self._applier = StreamApplier(
+            shard.into,
+            self._find_keys,
+            shard.shift.by_ms,
+            self._owned,
+            lambda: read_info(self._fleet, self.node),
+        )
         self._received = self._settled = self._applied = self._unmoved = 0
         self._replication_id = ""
         self._link: tuple[Address, BufferedStream] | None = None
@@ -463,7 +470,7 @@ class SourceFollower(Follower):
     async def _fetch_once(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
         found: Fetched = defaultdict(lambda: ([], []))
         client = await self._fleet.client(self.node, db=db)
-        for batch in await within_room(self.node, client, db, keys, self._order.timeout_s):
+        for batch in await dump_batches(self.node, client, db, keys, self._order):
             await self._fetch_batch(db, goal, batch, found)
         return found
 

@@ -31,7 +31,7 @@ from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.definitions import means_none
-from ctl.execute.dump_batches import within_room
+from ctl.execute.dump_batches import exact_usages, within_room
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
@@ -51,7 +51,7 @@ from ctl.importing.plan import Leftovers, Mode
 from ctl.pin import Answer, Pin, server_ids
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.loss_signs import is_stale
-from ctl.plan.read_room import Evictions, room_bytes
+from ctl.plan.read_room import Evictions, dump_risks, may_lack_room, require_no_risks, room_bytes
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
@@ -64,6 +64,7 @@ from ctl.verify.execute.side import open_server
 from ctl.verify.plan import VerifyReport, compare
 from node.resp.client import Client, LinkError, Reply, ReplyError
 
+HOW_TO_IGNORE = "--ignore-maxmemory goes on anyway, and lets the cluster evict too."
 SCAN_KEYS = 500
 SENTINEL_CHANNEL = "__sentinel__:hello"
 NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE"
@@ -500,6 +501,23 @@ async def knows_deadlines(client: Client) -> bool:
     return True
 
 
+async def dump_batches(
+    node: Address, client: Client, db: int, keys: Sequence[bytes], order: ImportOptions
+) -> list[list[bytes]]:
+    """Raises PlanError for a value above the node's room, which is alone in its batch, and LinkError."""
+    batches = await within_room(node, client, db, keys, order.timeout_s)
+    lone = [batch[0] for batch in batches if len(batch) == 1]
+    if lone and not order.into.ignore_maxmemory:
+        [text] = await client.pipeline([("INFO",)], timeout_s=order.timeout_s)
+        info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
+        if may_lack_room(node, info):
+            sizes = await client.pipeline(exact_usages(lone), timeout_s=order.timeout_s)
+            for key, size_bytes in zip(lone, sizes, strict=True):
+                if isinstance(size_bytes, int):
+                    require_no_risks(info, dump_risks(node, info, key, size_bytes), HOW_TO_IGNORE)
+    return batches
+
+
 async def dumped(
     node: Address,
     client: Client,
@@ -515,9 +533,7 @@ async def dumped(
         return []
     entries: list[Entry] = []
     try:
-        for batch in await within_room(
-            node, client, order.selection.source_db(goal) or 0, keys, order.timeout_s
-        ):
+        for batch in await dump_batches(node, client, order.selection.source_db(goal) or 0, keys, order):
             replies = await client.pipeline(reads_of(batch, absolute=absolute), timeout_s=order.timeout_s)
             entries += entries_of(batch, replies, goal, shift, absolute=absolute)
     except ReplyError as error:

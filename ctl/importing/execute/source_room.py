@@ -12,22 +12,20 @@ from ctl.execute.dump_batches import exact_usages
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.execute.scan import Scan
-from ctl.importing.execute.run import SCAN_KEYS, ImportOptions
+from ctl.importing.execute.run import HOW_TO_IGNORE, SCAN_KEYS, ImportOptions
 from ctl.plan.read_room import (
     backlog_risks,
+    dump_risks,
+    may_lack_room,
     notification_risks,
     read_risks,
-    reply_bytes,
     require_no_risks,
-    room_bytes,
 )
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import databases_to_scan
-from ctl.text import name_of
 from node.resp.client import LinkError, ReplyError
 
 MEASURE_S = 5.0
-_LEAVE_OUT = "leave such keys out with --exclude."
 
 
 async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Address]) -> list[str]:
@@ -40,8 +38,7 @@ async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Add
             risks.extend(_accepted(order, info, backlog_risks(node, info)))
         elif order.follows:
             risks.extend(notification_risks(node, info))
-        free_bytes = room_bytes(node, info)
-        if order.mode != "copy" and free_bytes and free_bytes < reply_bytes(int(info.get("used_memory", 0))):
+        if order.mode != "copy" and may_lack_room(node, info):
             risks.extend(await _value_risks(fleet, order, node, info))
 
     await concurrently(partial(one, node) for node in nodes)
@@ -50,7 +47,7 @@ async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Add
 
 def _accepted(order: ImportOptions, info: Mapping[str, str], risks: list[str]) -> list[str]:
     if not order.into.ignore_maxmemory:
-        require_no_risks(info, risks, "--ignore-maxmemory goes on anyway, and lets the cluster evict too.")
+        require_no_risks(info, risks, HOW_TO_IGNORE)
     return risks
 
 
@@ -63,7 +60,7 @@ async def _value_risks(
         return read_risks(
             node, info, "values of unknown size", int(info["used_memory"]), "allow MEMORY USAGE."
         )
-    risks = read_risks(node, info, f"a DUMP of {name_of(key)!r}", reply_bytes(size_bytes), _LEAVE_OUT)
+    risks = dump_risks(node, info, key, size_bytes)
     reads_all = order.scans or order.cuts_over
     return _accepted(order, info, risks) if reads_all else risks
 

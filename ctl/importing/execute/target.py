@@ -35,6 +35,7 @@ from ctl.execute.rdb import Entry
 from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.scan import Scan
+from ctl.execute.slots.eviction_watch import GROWTH
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal, Removal
@@ -147,6 +148,21 @@ class LiveTarget(SlotRouter):
         """Raises CtlError if a primary has evicted keys or is about to, by its present settings."""
         if self._watch is not None:
             await concurrently(partial(self._watch.check_anew, node) for node in self.primaries)
+
+    async def has_room_for_all(self, source_info: Mapping[str, str]) -> bool:
+        """Whether no primary would evict for all that a source has, or had a moment ago."""
+        if "used_memory" not in source_info:
+            return False
+        size_bytes = max(
+            GROWTH * int(source_info["used_memory"]), int(source_info.get("used_memory_peak", 0))
+        )
+        for answer in await call_each(self.fleet, self.primaries, ("INFO",)):
+            if not isinstance(answer.reply, bytes):
+                return False
+            capacity = Capacity.of(answer.node, parse_info(answer.reply.decode(errors="replace")))
+            if capacity.evicts and capacity.shortage(size_bytes):
+                return False
+        return True
 
     async def ping(self) -> None:
         """Uses all connections. Raises ResyncError if a primary has restarted, was flushed, or expires

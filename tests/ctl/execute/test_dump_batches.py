@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -87,6 +88,39 @@ def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Ser
     assert "a DUMP of 'large'" in said
     assert "evicted meanwhile" in said
     assert full.call("DEL", "absent") == 0  # it accepts writes
+
+
+@pytest.mark.parametrize("options", ["--live", "--live --scan"])
+def test_a_live_import_dumps_no_new_value_above_the_room(
+    ctl: Any, run: Callable[..., str], full: Server, options: str
+) -> None:
+    port = ctl.cluster.nodes[0].port
+    send(port, "CONFIG SET maxmemory 2gb maxmemory-policy allkeys-lru")
+    send(full.port, "CONFIG SET rdbcompression no")
+
+    def write() -> None:
+        wait_until(lambda: send(port, "DBSIZE") >= 100)
+        if "--scan" in options:
+            send(full.port, "SETRANGE {a}other 2000000 x")
+            return
+        send(full.port, "SETRANGE a 1000000 x", "BITOP NOT {a}repeated a")
+        wait_until(lambda: send(port, "EXISTS {a}repeated"))
+        send(full.port, "DEL a", "COPY {a}repeated {a}other")
+
+    def write_and_end() -> None:
+        try:
+            write()
+            wait_until(lambda: said or send(port, "EXISTS {a}other"))
+        finally:
+            send(full.port, "FLUSHALL")  # stops an import that is still running
+
+    said = ""
+    with ThreadPoolExecutor() as pool:
+        writing = pool.submit(write_and_end)
+        said = run("import", *options.split(), "--yes", status=1)
+        writing.result()
+    assert "a DUMP of '{a}other'" in said
+    assert not send(full.port, "INFO")["evicted_keys"]
 
 
 def test_a_comparison_reports_its_evictions(ctl: Any, run: Callable[..., str], full: Server) -> None:
