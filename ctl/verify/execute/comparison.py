@@ -63,6 +63,7 @@ ROUND_PAUSE_S = 0.02
 DEFINITIONS_PAUSE_S = 0.1  # primaries pass index definitions on to each other
 PTTL_TOLERANCE_MS = 2000
 _SAMPLE_KEYS = 100
+_SLOW_PIECES_S = 1.0  # a value that takes longer to read, and changes meanwhile, gets no further round
 _THREAD_BYTES = 1 << 16  # a larger payload is decoded in a thread, so that an import goes on meanwhile
 _WRITE_COUNTERS = (
     *("rdb_changes_since_last_save", "rdb_last_save_time", "master_repl_offset"),
@@ -118,6 +119,7 @@ class Comparison:
     _is_idle: bool = field(default=True, init=False)
     _chunk: list[Location] = field(default_factory=list, init=False)
     _oversized: dict[Location, Pieces] = field(default_factory=dict, init=False)
+    _ever_oversized: set[Location] = field(default_factory=set, init=False)
     _unread: set[Location] = field(default_factory=set, init=False)
     _suspects: dict[Location, _SuspectKey] = field(default_factory=dict, init=False)
     _undecided: dict[Location, Difference] = field(default_factory=dict, init=False)
@@ -159,6 +161,10 @@ class Comparison:
     @property
     def is_settled(self) -> bool:
         return not self._undecided
+
+    @property
+    def undecided_oversized(self) -> list[bytes]:
+        return [each.name for each in self.report.undecided if (each.db, each.name) in self._ever_oversized]
 
     async def settle(self) -> VerifyReport:
         """Compares the undecided keys again. It reads nothing else."""
@@ -225,9 +231,6 @@ class Comparison:
 
     async def _recheck(self) -> None:
         while self._suspects:
-            if not self._is_idle:
-                await trio.sleep(ROUND_PAUSE_S)
-            self._suspects = await self._round(list(self._suspects))
             for (db, key), suspect in list(self._suspects.items()):
                 is_brief = self._is_idle or suspect.is_huge
                 if suspect.mismatch and suspect.sightings >= (SIGHTINGS_IF_IDLE if is_brief else SIGHTINGS):
@@ -239,6 +242,10 @@ class Comparison:
                 else:
                     continue
                 del self._suspects[db, key]
+            if self._suspects:
+                if not self._is_idle:
+                    await trio.sleep(ROUND_PAUSE_S)
+                self._suspects = await self._round(list(self._suspects))
         if len(self._undecided) > UNDECIDED_MAX:
             raise CtlError(
                 f"more than {UNDECIDED_MAX:,} keys change too often to be compared",
@@ -273,6 +280,7 @@ class Comparison:
             try:
                 if (db, key) not in self._oversized and (pieces := await plan_pieces(sides, key)):
                     self._oversized[db, key] = pieces
+                    self._ever_oversized.add((db, key))
             except UnreadableError:
                 self._leave_unread(db, key)
         if not self._oversized:
@@ -314,6 +322,7 @@ class Comparison:
     async def _compare_batch(
         self, db: int, keys: list[bytes], first_read: list[int] | None, tolerated: list[str]
     ) -> dict[Location, _SuspectKey]:
+        started = trio.current_time()
         copies = await self._states(self.copy, db, keys)
         originals = await self._states(self.source, db, keys)
         suspects = {}
@@ -336,6 +345,8 @@ class Comparison:
             suspects.setdefault(location, _SuspectKey(self._suspects.get(location, _SuspectKey()).rounds + 1))
         elif pieces and pieces.length and suspects:
             suspects[location].is_huge = True
+            if not suspects[location].mismatch and trio.current_time() - started > _SLOW_PIECES_S:
+                suspects[location].rounds = ROUNDS_IF_HUGE
         return suspects
 
     async def _mismatch(

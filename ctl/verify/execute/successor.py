@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import math
+
+import trio
+
 from ctl.backup.plan.backup import TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.successors import HOW_TO_SKIP, ReplicaVerdict, SuccessorCheck
 from ctl.plan.steps import Waiting
 from ctl.snapshot import Member, keys_by_database
-from ctl.text import count
+from ctl.text import count, name_of
 from ctl.verify.execute.comparison import ROUNDS, Comparison
 from ctl.verify.execute.run import replica_caught_up, settle
 from ctl.verify.execute.side import ServerReader, open_server
@@ -18,6 +22,7 @@ from node.resp.stream import TimedOut
 
 PAUSE_S = 1.0
 QUIET_S = 1.0
+SETTLE_PIECES_S = 5.0  # reading far beyond the pause rarely decides a busy value
 
 
 class _LagError(CtlError):
@@ -59,7 +64,8 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
         report = comparison.report
         try:
             await comparison.run(show, f"comparing {replica.name} with its primary")
-            await settle(comparison, PAUSE_S if check.may_pause else None)
+            with trio.move_on_after(SETTLE_PIECES_S if comparison.undecided_oversized else math.inf):
+                await settle(comparison, PAUSE_S if check.may_pause else None)
         except CtlError as error:
             if isinstance(error, _LagError) or isinstance(error.__cause__, TimedOut):
                 raise
@@ -71,6 +77,8 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
     if report.undecided:
         doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"
     found = [each for each in report.differences if each.subject in ("key", "library")]
+    why = "it keeps changing, and is too large to read at once unless you raise maxmemory"
+    report.unread += [f"key {name_of(key)!r}: {why}" for key in comparison.undecided_oversized]
     if report.unread and not found:
         raise CtlError(f"{replica.name} may differ from its primary in {report.unread[0]}", f"{HOW_TO_SKIP}.")
     return ReplicaVerdict(f"{found[0]}{', and more' if found[1:] else ''}" if found else "", doubt)

@@ -13,6 +13,7 @@ import pytest
 from archiving import Archiver
 from ctl.execute.replication_link import open_link
 from ctl.execute.slots.eviction_watch import EvictionWatch
+from ctl.verify.execute.oversized import read_pieces
 from programs import program
 from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
@@ -173,6 +174,25 @@ def test_a_replica_needs_an_equal_value_above_the_room(ctl: Any, tmp_path: Path,
             said = ctl(*verb, "--addr", primary.address, status=int(kind != "equal"))
             assert ("'large'" in said, "'wide'" in said) == (kind == "different", kind == "unreadable")
         assert not send(primary.port, "INFO")["evicted_keys"]
+
+
+def test_a_busy_value_above_the_room_refuses_a_replica(
+    ctl: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Cluster(shards=1, replicas=1, server=program("redis-server")) as cluster:
+        primary, replica = cluster.nodes
+        add_large_value(primary)
+        wait_until(lambda: replica.call("KEYS", "large"))
+        primary.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+
+        async def after_a_write(*arguments: Any) -> Any:
+            primary.call("BITFIELD", "large", "INCRBY", "u32", 0, 1)  # outlasts any pause
+            return await read_pieces(*arguments)
+
+        monkeypatch.setattr("ctl.verify.execute.reading.read_pieces", after_a_write)
+        for verb in (("backup", str(tmp_path / "b"), "--from-replicas"), ("failover", replica.address)):
+            assert "'large'" in ctl(*verb, "--addr", primary.address, status=1)
+        ctl("failover", replica.address, "--addr", primary.address, SHOAL_TRUST_REPLICAS="1")
 
 
 def test_small_keys_of_another_database_hide_no_unmeasured_values(ctl: Any, create: Create) -> None:
