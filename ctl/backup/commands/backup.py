@@ -76,6 +76,7 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
     metavar="TIME",
     help="With --list, fail if the archive of changes is further behind.",
 )
+@click.option("--ignore-maxmemory", is_flag=True, help="Go on even if a node may evict keys for the sync.")
 @click.option("--dry-run", is_flag=True, help="Show which node would provide what.")
 @click.option(
     "--timeout",
@@ -136,7 +137,12 @@ def command(where: Path, **options: Any) -> None:
 def _request(where: Path, options: Mapping[str, Any]) -> BackupRequest:
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
     return BackupRequest(
-        cluster.seeds, cluster.credentials, where, options["from_replicas"], options["timeout"]
+        cluster.seeds,
+        cluster.credentials,
+        where,
+        options["from_replicas"],
+        options["timeout"],
+        ignore_maxmemory=options["ignore_maxmemory"],
     )
 
 

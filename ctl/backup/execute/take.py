@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -126,6 +126,12 @@ class BackupRequest:
     timeout_s: float
     number: int = 0
     compare: CompareReplica | None = None
+    ignore_maxmemory: bool = False
+
+    def require_no_risks(self, info: Mapping[str, str], risks: Sequence[str]) -> None:
+        """Raises PlanError if a sync may make the node evict keys, unless that is accepted."""
+        if not self.ignore_maxmemory:
+            require_no_risks(info, risks, "--ignore-maxmemory goes on anyway.")
 
 
 async def plan_backup(ask: BackupRequest) -> tuple[ShardSource, ...]:
@@ -156,7 +162,7 @@ async def _complete_sources(
             sources[at] = ShardSource(each.primary, each.primary)
             notes.append(f"{each.primary.name} gave its own snapshot, since its replica may lack writes.")
         if view := sources[at].giver.view:
-            require_no_risks(view.info, sources[at].risks)
+            ask.require_no_risks(view.info, sources[at].risks)
     return tuple(sources), notes
 
 

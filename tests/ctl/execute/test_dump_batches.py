@@ -255,6 +255,19 @@ def test_a_backlog_above_the_room_is_refused(
     run("import", "--yes", "--ignore-maxmemory")
 
 
+@pytest.mark.parametrize("options", ["", "--dry-run", "--keep-last 1", "--follow"])
+def test_a_backup_may_ignore_the_room(ctl: Any, full: Server, tmp_path: Path, options: str) -> None:
+    send(full.port, "CONFIG SET repl-backlog-size 10mb repl-diskless-sync-delay 0")
+    common = "--addr", full.address, "--ignore-maxmemory"
+    if options == "--follow":
+        with Archiver(tmp_path / "b", *common) as archiver:
+            assert archiver.stop() == 0
+            assert "failed" not in archiver.output
+    else:
+        ctl("backup", str(tmp_path / "b"), *common, *options.split())
+    assert full.call("DBSIZE") == 100
+
+
 @pytest.mark.parametrize("policy", ["volatile-lru", "allkeys-lru"])
 def test_the_archiver_warns_of_its_backlog_and_reports_evictions(
     full: Server, tmp_path: Path, policy: str

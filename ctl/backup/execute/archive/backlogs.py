@@ -6,10 +6,11 @@ from collections.abc import Callable, Mapping
 
 import trio
 
+from ctl.backup.execute.take import BackupRequest
 from ctl.execute.fleet import Fleet
 from ctl.execute.flushes import read_info
 from ctl.execute.replication_link import start_backlog
-from ctl.plan.read_room import Evictions, backlog_risks, require_no_risks, room_bytes
+from ctl.plan.read_room import Evictions, backlog_risks, room_bytes
 from ctl.snapshot import Address
 
 CHECK_S = 0.5
@@ -23,13 +24,13 @@ class Backlogs:
         self._warn = warn
         self._growing: dict[Address, Mapping[str, str]] = {}  # INFO from before the start
 
-    async def start(self, fleet: Fleet, node: Address, timeout_s: float) -> None:
+    async def start(self, fleet: Fleet, node: Address, ask: BackupRequest) -> None:
         """Raises PlanError if the node lacks room for it, and what `start_backlog` raises."""
         info = await read_info(fleet, node)
-        require_no_risks(info, risks := backlog_risks(node, info))
+        ask.require_no_risks(info, risks := backlog_risks(node, info))
         for risk in risks:
             self._warn(risk)
-        await start_backlog(fleet, node, timeout_s=timeout_s)
+        await start_backlog(fleet, node, timeout_s=ask.timeout_s)
         if (free_bytes := room_bytes(node, info)) and int(info["repl_backlog_size"]) > free_bytes / 2:
             self._growing[node] = info
 

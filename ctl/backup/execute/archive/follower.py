@@ -104,7 +104,7 @@ class PrimaryFollower:
         info = await self._info(source)
         if info["repl_backlog_active"] == "0":
             try:
-                await self._backlogs.start(fleet, source.address, timeout_s)
+                await self._backlogs.start(fleet, source.address, self._ask)
             except PlanError as error:
                 if not self._recorder.has_started:
                     raise
