@@ -34,6 +34,11 @@ class UnreadableError(Exception):
     """The value cannot be read in pieces."""
 
 
+class _LargePieceError(UnreadableError):
+    def __init__(self, element_bytes: int) -> None:
+        self.element_bytes = element_bytes  # of its largest one
+
+
 class Pieces(NamedTuple):
     """`length` counts elements, or a string's bytes. With 0, only the value's type and length are read."""
 
@@ -60,8 +65,14 @@ async def plan_pieces(sides: Sequence[tuple[ServerReader, int]], key: bytes) -> 
         raise UnreadableError
     length = (outline.length or 0) * free_bytes // (_PIECE_SHARE * size_bytes)
     pieces = Pieces(min(length or 1, _ELEMENTS_MAX), free_bytes // 2)
-    await read_pieces(*next(each for each in sides if each not in shortages), key, pieces)
-    return pieces
+    while pieces.length:
+        try:
+            await read_pieces(*next(each for each in sides if each not in shortages), key, pieces)
+        except _LargePieceError as error:  # the other side may scan the large elements in another order
+            pieces = pieces._replace(length=min(pieces.length // 2, pieces.most_bytes // error.element_bytes))
+        else:
+            return pieces
+    raise UnreadableError
 
 
 async def read_pieces(side: ServerReader, db: int, key: bytes, pieces: Pieces) -> ValueSummary | None:
@@ -102,6 +113,10 @@ def _size_bytes(reply: object) -> int:
         return len(reply) if isinstance(reply, bytes) else 0
     kinds = {*map(type, reply)}  # a call for each element would double the time of a comparison
     return 0 if kinds == {int} else sum(map(len if kinds == {bytes} else _size_bytes, reply))
+
+
+def _largest_bytes(reply: object) -> int:
+    return max(map(_largest_bytes, reply), default=0) if isinstance(reply, list) else _size_bytes(reply)
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +177,8 @@ class _PieceReader:
         [reply] = await self.side.send(self.db, [self.key], [(*name.split(), self.key, *arguments)])
         if is_optional and isinstance(reply, ReplyError) and "unknown command" in reply.text:
             return []
-        if isinstance(reply, ReplyError) or _size_bytes(reply) > self.pieces.most_bytes:
+        if isinstance(reply, ReplyError):
             raise UnreadableError
+        if _size_bytes(reply) > self.pieces.most_bytes:
+            raise _LargePieceError(_largest_bytes(reply))
         return reply

@@ -161,6 +161,9 @@ def test_a_replica_needs_an_equal_value_above_the_room(ctl: Any, tmp_path: Path,
     with Cluster(shards=1, replicas=1, server=program("redis-server")) as cluster:
         primary, replica = cluster.nodes
         if kind == "unreadable":
+            primary.call("EVAL", "redis.call('RPUSH', KEYS[1], 1, string.rep('x', 6e6))", 1, "wide")
+            primary.call("WAIT", 1, 0)
+        else:
             for _ in range(40):  # far above the average, and all in the first piece
                 primary.call("RPUSH", "wide", os.urandom(100_000))
             primary.call("RPUSH", "wide", *range(2000))
