@@ -73,10 +73,14 @@ def notification_risks(node: Address, info: Mapping[str, str]) -> list[str]:
     return read_risks(node, info, "unread notifications", NOTIFICATION_BYTES, "import while writes are few.")
 
 
+def has_evictable_keys(info: Mapping[str, str]) -> bool:
+    spared = lasting_keys(info) if info.get("maxmemory_policy", "").startswith("volatile") else 0
+    return sum(keys_by_database(info).values()) > spared
+
+
 def require_no_risks(info: Mapping[str, str], risks: Sequence[str], override: str = "") -> None:
     """Raises PlanError for the first of a node's `read_risks`, unless its policy spares all of its keys."""
-    spared = lasting_keys(info) if info.get("maxmemory_policy", "").startswith("volatile") else 0
-    if risks and sum(keys_by_database(info).values()) > spared:
+    if risks and has_evictable_keys(info):
         text, _, remedy = risks[0].rpartition(". ")
         raise PlanError(text, f"{remedy} {override}".strip())
 

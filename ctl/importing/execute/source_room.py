@@ -61,8 +61,7 @@ async def _value_risks(
             node, info, "values of unknown size", int(info["used_memory"]), "allow MEMORY USAGE."
         )
     risks = dump_risks(node, info, key, size_bytes)
-    reads_all = order.scans or order.cuts_over
-    return _accepted(order, info, risks) if reads_all else risks
+    return _accepted(order, info, risks) if order.scans else risks
 
 
 async def _largest_value(

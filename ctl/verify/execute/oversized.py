@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from ctl.execute.definitions import pairs_of
 from ctl.execute.dump_batches import exact_usages
-from ctl.plan.read_room import reply_bytes, room_bytes
+from ctl.plan.read_room import has_evictable_keys, reply_bytes, room_bytes
 from ctl.snapshot import parse_info
 from ctl.verify.execute.content import digest
 from ctl.verify.execute.side import ServerReader
@@ -103,7 +103,12 @@ async def _shortage(side: ServerReader, db: int, key: bytes) -> tuple[int, int] 
     text, size_bytes = await side.send(db, [key, key], [("INFO",), *exact_usages([key])])
     info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
     free_bytes = room_bytes(side.nodes[0], info)
-    if free_bytes and type(size_bytes) is int and reply_bytes(size_bytes) > free_bytes:
+    if (
+        free_bytes
+        and type(size_bytes) is int
+        and reply_bytes(size_bytes) > free_bytes
+        and has_evictable_keys(info)
+    ):
         return free_bytes, size_bytes
     return None
 

@@ -79,7 +79,7 @@ def test_a_dry_run_does_not_read_a_value_above_the_room(run: Callable[..., str],
     assert full.call("DBSIZE") == 101
 
 
-@pytest.mark.parametrize("options", ["--scan", "--cutover", "--scan --cutover"])
+@pytest.mark.parametrize("options", ["--scan", "--scan --cutover"])
 def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Server, options: str) -> None:
     add_large_value(full)
     for last in ("--dry-run", "--yes"):
@@ -89,6 +89,21 @@ def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Ser
     assert "a DUMP of 'large'" in said
     assert "evicted meanwhile" in said
     assert full.call("DEL", "absent") == 0  # it accepts writes
+
+
+@pytest.mark.parametrize("kind", ["readable", "unreadable", "spared", "ignored"])
+def test_a_cutover_compares_a_value_above_the_room(run: Callable[..., str], full: Server, kind: str) -> None:
+    add_large_value(full)
+    if kind != "readable":
+        full.call("ACL", "SETUSER", "default", "-getrange")
+    if kind == "spared":
+        full.call("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+    error = {"unreadable": "cannot compare key 'large'", "ignored": "evicted meanwhile"}.get(kind, "")
+    options = ["--ignore-maxmemory"] * (kind == "ignored")
+    assert error in run("import", "--cutover", "--yes", *options, status=int(bool(error)))
+    assert (full.call("DBSIZE") == 101) == (kind != "ignored")
+    if error:
+        assert full.call("DEL", "absent") == 0  # it accepts writes
 
 
 @pytest.mark.parametrize("options", ["--live", "--live --scan"])
