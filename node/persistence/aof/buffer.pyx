@@ -52,7 +52,7 @@ cdef class AofBuffer(Sink):
     cdef int take(self, int db, const Spliced* commands) except -1 nogil:
         cdef int64_t now_s = self._clock.now_ms // 1000
         cdef char[32] stamp
-        if self.stamps and not self._has_news and now_s > self._stamped_s:
+        if self.stamps and now_s > self._stamped_s:
             self._stamped_s = now_s
             self.put(stamp, snprintf(stamp, 32, b"#TS:%lld\r\n", <long long> now_s), NULL)
         self.fed += 1

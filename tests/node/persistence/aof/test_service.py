@@ -133,6 +133,20 @@ def test_times_are_annotated_once_a_second(client: Any, increment: Path) -> None
     assert stamps == [b"#TS:%d" % (first_s + n) for n in range(3)]
 
 
+def test_unwritten_data_do_not_cost_the_next_command_its_time(client: Any, increment: Path) -> None:
+    node = client.node
+    node.clock.is_stopped = True
+    _config(client, "aof-timestamp-enabled", "yes")
+    client.call("SET", "a", "1")
+    node.loop.end_turn()
+    node.clock.now_ms += 2000
+    node.aof.writer.annotate(b"#mark\r\n")
+    client.call("DEL", "a")
+    node.loop.end_turn()
+    node.aof.writer.write_out()
+    assert b"#mark\r\n#TS:%d\r\n*2" % (node.clock.now_ms // 1000) in increment.read_bytes()
+
+
 def test_without_an_aof_nothing_is_propagated(make_node: Callable[..., Node]) -> None:
     """The hook costs nothing when it is not used."""
     node = make_node()
