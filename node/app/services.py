@@ -542,6 +542,7 @@ class Services:
         self.lifecycle.before_last_save.append(self.usage_marks.mark_aof)
         client_eviction = ClientEviction(self.context)
         self.cron.every_round += [self.eviction.relieve, self.usage_marks.tick, client_eviction.tick]
+        self.cron.every_second.append(self.eviction.settle_surplus)
         self.clients.on_pause.append(self.eviction.check_again)
 
     def _make_moving(self) -> KeyMigrator:

@@ -141,10 +141,14 @@ class DeferredEntries:
 
 
 class DataUsage(NamedTuple):
-    """The memory that counts toward maxmemory. `key_bytes` is all but the search indexes."""
+    """The memory that counts toward maxmemory, and the surplus that does not.
+
+    `other_bytes` is what a copy gets only later: search indexes, connections and the backlog.
+    """
 
     key_bytes: int
-    index_bytes: int
+    other_bytes: int
+    surplus_bytes: int
 
 
 class DeferredSurplus:
@@ -156,28 +160,36 @@ class DeferredSurplus:
     """
 
     def __init__(self) -> None:
-        self._original = DataUsage(0, 0)
+        self._original = DataUsage(0, 0, 0)
         self.size_bytes = self.most_bytes = 0
 
-    def compare(self, key_bytes: int, original: DataUsage) -> None:
-        """Both must describe the same data."""
-        self._original, self.most_bytes = original, max(key_bytes - original.key_bytes, 0)
+    def compare(self, key_bytes: int, original: DataUsage, error_bytes: int) -> None:
+        """Both must describe the same data. `key_bytes` may be too high by `error_bytes`.
 
-    def fit(self, key_bytes: int, limit_bytes: int, margin_bytes: int, *, is_final: bool) -> None:
+        Within that error the original's surplus stands, or every restart would shift it.
+        """
+        size_bytes, self._original = key_bytes - original.key_bytes, original
+        self.most_bytes = max(size_bytes - error_bytes, min(size_bytes, original.surplus_bytes), 0)
+
+    def fit(self, key_bytes: int, limit_bytes: int, margin_bytes: int) -> None:
         """Eviction frees `margin_bytes` beyond the limit, and that must remain room for writes."""
-        room_bytes = min(limit_bytes - sum(self._original), int(_ROOM_SHARE * limit_bytes))
-        over_bytes = key_bytes + self._original.index_bytes - limit_bytes
+        usable_bytes = limit_bytes - self._original.other_bytes
+        room_bytes = min(usable_bytes - self._original.key_bytes, int(_ROOM_SHARE * limit_bytes))
+        over_bytes = key_bytes - usable_bytes
         if room_bytes < -_HOVER_SHARE * limit_bytes:
             self.size_bytes = 0
         else:
             if over_bytes > 0 and not has_spare_memory():
                 room_bytes = 0
             self.size_bytes = min(max(over_bytes + max(room_bytes, 2 * margin_bytes), 0), self.most_bytes)
-        if is_final:
-            self.most_bytes = self.size_bytes
+
+    def settle(self) -> None:
+        """Gives up the part that `fit` has found unnecessary."""
+        self.most_bytes = self.size_bytes
 
     def count(self, size_bytes: int) -> None:
-        self.size_bytes = self.most_bytes = max(self.size_bytes - max(size_bytes, 0), 0)
+        self.most_bytes = max(self.most_bytes - max(size_bytes, 0), 0)
+        self.size_bytes = min(self.size_bytes, self.most_bytes)
 
     def count_all(self) -> None:
         self.size_bytes = self.most_bytes = 0

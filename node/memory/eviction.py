@@ -106,7 +106,8 @@ _AFTER_IMPORT_S = 1.0  # nothing is evicted for so long: a failed import frees i
 _BATCH_KEYS = 128
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
-_LOADER_BYTES = 256 << 10  # its buffers, which must not add to the surplus at every restart
+_LOADER_BYTES = 256 << 10  # at most, of its buffers
+_CLIENT_BYTES = 1 << 10  # at least, of a connection
 _STEMS_GROWTH = 16  # at most, of index entries by their small objects
 _REPACK_GROWTH_BYTES_MIN = 2 << 20
 _NO_REPACKING = StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY
@@ -155,6 +156,7 @@ class Eviction:
     ) -> None:
         self._config = context.config
         self._log = context.log
+        self._clients = context.clients
         self._stats = context.stats
         self._uses = DeferredUses(context.changes)
         self._entries = DeferredEntries(indexes, context.changes, self._data_bytes)
@@ -291,10 +293,12 @@ class Eviction:
         return self._surplus.size_bytes
 
     def data_usage(self) -> DataUsage:
-        index_bytes = self._indexes.live_bytes() - self._vacant_bytes() - self._entries.size_bytes
+        other_bytes = self._indexes.live_bytes() - self._vacant_bytes() - self._entries.size_bytes
+        other_bytes += self._replication.backlog_reserve.counted_bytes()
+        other_bytes += _CLIENT_BYTES * len(self._clients.by_id)
         stale_bytes = self._counted_dead_bytes() + self._indexes.dropped_bytes()
         used_bytes = self._watch.limited_bytes() - self.not_counted_bytes() - stale_bytes
-        return DataUsage(used_bytes - index_bytes, index_bytes)
+        return DataUsage(used_bytes - other_bytes, other_bytes, self._surplus.size_bytes)
 
     def follow_original(self, original: DataUsage | None) -> None:
         """Takes what the present data needed on the node that they came from; None if that is unknown."""
@@ -302,7 +306,7 @@ class Eviction:
         if original is not None:
             self._measure_objects()
             loader_bytes = _LOADER_BYTES if StateFlag.LOADING in self._server_state else 0
-            self._surplus.compare(self.data_usage().key_bytes - loader_bytes, original)
+            self._surplus.compare(self.data_usage().key_bytes, original, loader_bytes)
             self._fit_surplus()
 
     def _fit_surplus(self) -> None:
@@ -310,9 +314,15 @@ class Eviction:
         if self._surplus.most_bytes:
             passing_bytes = self.not_counted_bytes() - self._lasting_bytes() + self._queries.charged_bytes
             key_bytes = self.data_usage().key_bytes + self._surplus.size_bytes + passing_bytes
-            is_final = self._replication.is_primary and StateFlag.LOADING not in self._server_state
-            margin_bytes = self._margin_bytes if self._evicts else 0
-            self._surplus.fit(key_bytes, self._limit_bytes, margin_bytes, is_final=is_final)
+            self._surplus.fit(key_bytes, self._limit_bytes, self._margin_bytes if self._evicts else 0)
+
+    def settle_surplus(self) -> None:
+        """Called every second. Only a fresh measurement with complete indexes shows what has been freed."""
+        is_primary = self._replication.is_primary and StateFlag.LOADING not in self._server_state
+        if self._surplus.most_bytes and is_primary and not self._indexes.is_indexing():
+            self._watch.measure()
+            self._fit_surplus()
+            self._surplus.settle()
 
     def _data_bytes(self) -> int:
         """See `DeferredEntries`. Vacant room is left in, since scans fill it."""
@@ -434,7 +444,7 @@ class Eviction:
             self._repack_replica(over_bytes + self._surplus.size_bytes)
         if over_bytes > 0 and self.is_allowed():
             self._measure_objects()
-            is_full = not self._free(not_counted_bytes)
+            is_full = not self._free(not_counted_bytes, incoming_bytes)
             not_counted_bytes = self.not_counted_bytes() - incoming_bytes
             over_bytes = self._over_bytes(not_counted_bytes)
             is_full = is_full and over_bytes > 0
@@ -463,6 +473,7 @@ class Eviction:
         self._is_new_copy = False
         self._compression.hint_self()
         self._watch.measure()
+        self.settle_surplus()
         self._repacking = self._repack() if any(each.count for each in self._databases) else None
         over_bytes = self._over_bytes(self.not_counted_bytes())
         uses_bytes = USE_BYTES * sum(each.count for each in self._databases)
@@ -482,16 +493,18 @@ class Eviction:
                 "bytes. Raise the limit, or writes will evict more than they add, or be refused."
             )
 
-    def _unbuilt_bytes(self) -> int:
-        """The room that writes must leave for the index entries of loaded keys, unless eviction makes it."""
+    def _can_evict(self) -> bool:
         takes_any = self._config[directives.MAXMEMORY_POLICY].startswith("allkeys")
         protected = self._config[directives.MAXMEMORY_PROTECTED_DATABASES]
-        can_evict = self._evicts and any(
+        return self._evicts and any(
             each.count if takes_any else len(each.expiries)
             for each in self._databases
             if each.index not in protected
         )
-        if can_evict or not self.is_allowed():
+
+    def _unbuilt_bytes(self) -> int:
+        """The room that writes must leave for the index entries of loaded keys, unless eviction makes it."""
+        if self._can_evict() or not self.is_allowed():
             return 0
         self._measure_objects()
         return self._indexes.unbuilt_bytes()
@@ -550,7 +563,7 @@ class Eviction:
             return True
         return False
 
-    def _free(self, not_counted_bytes: int) -> bool:
+    def _free(self, not_counted_bytes: int, incoming_bytes: int) -> bool:
         """Frees memory. Returns False if more is needed and nothing is left to free."""
         if self._migrations is not None and self._migrations.has_keys_to_delete:
             has_more = self._migrations.delete_keys(LAZYFREE_S)
@@ -563,8 +576,8 @@ class Eviction:
             return True
         if self._compaction is not None or self._free_dropped_indexes(not_counted_bytes):
             return True
-        if self._compression.is_repacking or self._repack_some():
-            return self._evicts or self._config[directives.IMPORT_MODE]
+        if (self._compression.is_repacking or self._repack_some()) and self._awaits_repacking(incoming_bytes):
+            return True
         over_bytes = self._over_bytes(not_counted_bytes)
         growth_bytes = over_bytes - self._left_bytes
         over_bytes -= self._purge_for(over_bytes)
@@ -577,7 +590,7 @@ class Eviction:
             return True
         if self._evicts and (not self._server_state.is_eviction_due or self._evict(over_bytes, growth_bytes)):
             return True
-        self._compression.press(over_bytes)
+        self._compression.press(max(over_bytes - incoming_bytes, 0))
         if self._compression.makes_room(over_bytes):
             return True
         if StateFlag.OUT_OF_MEMORY not in self._server_state:
@@ -607,6 +620,11 @@ class Eviction:
             self._watch.measure()  # stems are small objects
         self._go_on_soon()
         return over_bytes
+
+    def _awaits_repacking(self, incoming_bytes: int) -> bool:
+        """Whether writes may pass the limit meanwhile, to save keys or an import."""
+        is_importing = self._config[directives.IMPORT_MODE] or self._has_imported_keys()
+        return incoming_bytes <= self._growth_bytes() and (is_importing or self._can_evict())
 
     def _repack_some(self) -> bool:
         """Returns whether more is left. The first excess begins the work, and `relieve` continues it."""

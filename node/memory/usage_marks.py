@@ -23,6 +23,8 @@ from node.persistence.aof.writer import AofWriter
 from node.replication.service import Replication
 
 _FIELD = USAGE.rstrip()
+_FIGURES = b"%d %d %d"  # of a `DataUsage`
+_AOF_GAP_BYTES = 16 << 10  # replaying a mark costs as much as 30 short commands
 _STEP_BYTES = 256 << 10  # a smaller change waits for `_PERIOD_MS`
 _PERIOD_MS = 1000
 _SMALL_BYTES = 1 << 20  # marks begin above this
@@ -44,19 +46,19 @@ class UsageMarks:
         self._aof = aof
         self._marked_bytes = self._marked_ms = self._change_count = 0
         self._readers: object = None
-        self._aof_fed: int | None = aof.fed  # at the last mark; None if the AOF needs one anyway
-        self._has_begun = False
+        self._aof_offset = self._aof_key_bytes = 0  # at its last mark
+        self._has_begun = self._is_aof_current = False
         context.databases[0].on_mark.append(self._take)
 
     def saved_records(
         self, writer: RdbWriter, when: int, _dialect: RdbDialect, _is_sync: bool
     ) -> Iterator[bytes]:
-        usage = self._usage() if when == BEFORE_KEYS else b""
-        return iter([writer.aux(_FIELD, usage)] if usage else ())
+        usage = self._usage() if when == BEFORE_KEYS else None
+        return iter([writer.aux(_FIELD, _FIGURES % usage)] if usage else ())
 
     def saved_commands(self) -> Iterator[bytes]:
         """These would precede the keys, so `tick` marks the next increment instead."""
-        self._readers = self._aof_fed = None
+        self._readers, self._aof_key_bytes, self._is_aof_current = None, 0, True
         return iter(())
 
     def tick(self) -> None:
@@ -71,36 +73,48 @@ class UsageMarks:
         if is_due and not any(each in self._server_state for each in _NO_MARKS):
             self._marked_bytes, self._marked_ms = size_bytes, now_ms
             self._change_count, self._readers = self._changes.total, readers
-            self.mark_aof()
+            self.mark_aof(_AOF_GAP_BYTES)
             if stream.is_produced and len(primary.replicas) and (usage := self._usage()):
-                stream.feed_bare([b"PING", USAGE + usage])
+                stream.feed_bare([b"PING", USAGE + _FIGURES % usage])
                 primary.flush()
 
-    def mark_aof(self) -> None:
-        """Leaves an unchanged AOF alone, since ctl compares the times of files."""
-        aof, is_in_script = self._aof, StateFlag.BUSY in self._server_state
-        if aof.appender and aof.fed != self._aof_fed and not is_in_script and (usage := self._usage()):
-            aof.annotate(b"#%b%b\r\n" % (USAGE, usage))
-            self._aof_fed = aof.fed
+    def mark_aof(self, gap_bytes: int = 0) -> None:
+        """Writes a mark if the keys' size has changed, or the file has grown by more than `gap_bytes`.
 
-    def _usage(self) -> bytes:
-        """The figures of a mark; empty if the node needs none."""
+        An AOF that has only been loaded gets none, since ctl compares the times of files.
+        """
+        aof = self._aof
+        if not aof.appender or not (aof.fed or self._is_aof_current) or StateFlag.BUSY in self._server_state:
+            return
+        if (usage := self._usage()) is None:
+            return
+        has_changed = abs(usage.key_bytes - self._aof_key_bytes) > _STEP_BYTES
+        if has_changed or aof.offset - self._aof_offset > gap_bytes:
+            aof.annotate(b"#%b%b\r\n" % (USAGE, _FIGURES % usage))
+            self._aof_offset, self._aof_key_bytes = aof.offset, usage.key_bytes
+
+    def _usage(self) -> DataUsage | None:
+        """None if the node needs no marks."""
         if not self._config[directives.MAXMEMORY]:
-            return b""
+            return None
         usage = self._eviction.data_usage()
         self._has_begun |= usage.key_bytes > _SMALL_BYTES
-        return b"%d %d" % usage if self._has_begun else b""
+        return usage if self._has_begun else None
 
     def take_fields(self, aux: Mapping[bytes, bytes]) -> None:
         """Call when the keys of a snapshot have loaded."""
-        self._take(USAGE + aux.get(_FIELD, b""))
+        self._eviction.follow_original(_parse(aux.get(_FIELD, b"")))
 
     def _take(self, mark: bytes) -> None:
-        if mark.startswith(USAGE):
-            match [parse_integer(word) for word in mark.split()[1:3]]:
-                case [int(key_bytes), int(index_bytes)]:
-                    self._eviction.follow_original(DataUsage(key_bytes, index_bytes))
-                case _:
-                    self._eviction.follow_original(None)
-            if self._eviction.surplus_bytes and StateFlag.LOADING not in self._server_state:
-                self._aof_fed = None
+        """A writable replica ignores the stream's marks: its own keys would pass for a surplus."""
+        is_loading = StateFlag.LOADING in self._server_state
+        if mark.startswith(USAGE) and (is_loading or self._replication.follower.is_read_only):
+            self._eviction.follow_original(_parse(mark.removeprefix(USAGE)))
+            self._is_aof_current |= not is_loading
+
+
+def _parse(figures: bytes) -> DataUsage | None:
+    match [parse_integer(word) for word in figures.split()]:
+        case [int(key_bytes), int(other_bytes), int(surplus_bytes), *_]:
+            return DataUsage(key_bytes, other_bytes, surplus_bytes)
+    return None

@@ -576,7 +576,16 @@ def test_a_promoted_replica_takes_the_encodings_that_a_load_would(kind: str) -> 
         assert_promotion_evicts_nothing(replica, primary)
 
 
-@pytest.mark.parametrize("directive", [{}, {"string-compression": "yes"}, {"list-compress-depth": 1}])
+@pytest.mark.parametrize(
+    "directive",
+    [
+        {},
+        {"string-compression": "yes"},
+        {"list-compress-depth": 1},
+        {"maxmemory-policy": "volatile-lru"},
+        {"maxmemory-policy": "allkeys-lru", "maxmemory-protected-databases": 0},
+    ],
+)
 def test_a_restarted_node_that_cannot_evict_refuses_a_write_above_its_limit(directive: dict) -> None:
     with Node(config={"maxmemory": "20mb", **directive}) as node:
         node.call("MSET", *range(100_000))

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import ExitStack
 from itertools import count
+from pathlib import Path
 
 import pytest
 import redis
@@ -152,3 +154,52 @@ def test_a_restart_with_a_lower_limit_evicts() -> None:
         client.save()
         node.restart()
         wait_until(lambda: counted(client) + deferred(client) <= 1)
+
+
+def test_the_originals_backlog_and_connections_hide_no_surplus() -> None:
+    config = CONFIG | {"zset-max-listpack-entries": 0, "repl-backlog-size": "14mb"}
+    with Node(config=config) as node, Node() as replica, ExitStack() as connections:
+        client = connect(node)
+
+        def use() -> None:
+            follow(replica, node)
+            wait_until(lambda: client.info()["connected_slaves"])
+            for _ in range(800):
+                connections.enter_context(connect(node)).ping()
+                client.set("hot", bytes(20_000))
+
+        client.config_set("zset-max-listpack-entries", 128)
+        for _ in range(1500):
+            client.zadd(next(NAMES), {number: number for number in range(100)})
+        use()
+        fill(client, 0.95)
+        client.save()
+        node.restart()
+        connections.close()
+        use()
+        assert_has_the_originals_room(client)
+
+
+def test_the_keys_of_a_writable_replica_are_no_surplus() -> None:
+    own_writes = {"replica-read-only": "no", "replica-ignore-maxmemory": "no"}
+    with Node(config=CONFIG) as primary, Node(config=CONFIG | own_writes) as replica:
+        original, copy = connect(primary), connect(replica)
+        follow(replica, primary)
+        write(copy, 1.1)
+        write(original, 0.1)
+        copy.config_resetstat()
+        wait_until(lambda: original.incr("counter") and "cmdstat_ping" in copy.info("commandstats"))
+        write(copy, 0.2)
+        assert counted(copy) + deferred(copy) < 1.03
+
+
+def test_a_quiet_aof_gets_few_marks() -> None:
+    with Node(config=CONFIG | {"appendonly": "yes"}) as node:
+        client = connect(node)
+        [path] = Path(client.config_get("dir")["dir"]).glob("*/*.incr.aof")
+        client.setrange("long", 2 << 20, "x")
+        until_s = client.info()["uptime_in_seconds"] + 5
+        while (now_s := client.info()["uptime_in_seconds"]) < until_s:
+            client.incr("counter")
+            wait_until(lambda: client.info()["uptime_in_seconds"] > now_s)
+        assert path.read_bytes().count(b"#shoal-usage") == 1
