@@ -27,6 +27,7 @@ import shutil
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -201,7 +202,8 @@ async def require_spare_files(
     """Raises CtlError if the node to delete is a crashed replica that is ahead of its primary. If that is not
     known, its data is kept in the primary's directory. A mere check has no `on_event`, and keeps nothing.
 
-    The copies that were kept in the node's own directory go to the cluster's.
+    The copies that were kept in the node's own directory go to the cluster's. So does the data of a crashed
+    or hanging node that a failover has overtaken.
     """
     cluster = load(cluster.directory) or cluster
     for node in (n for n in cluster.nodes if cluster.address(n) == address and cluster.has_files(n)):
@@ -211,8 +213,9 @@ async def require_spare_files(
             primary = (await require_current_files(cluster, [node], fleet)).get(node)
         if on_event is None:
             continue
-        if not (primary or is_given_up or await info_of(cluster, node, fleet)):
-            primary = await _restarted_primary(cluster, node, fleet)
+        is_doubtful = not (primary or is_given_up or await info_of(cluster, node, fleet))
+        if is_doubtful:
+            primary = await _changed_primary(cluster, node, fleet)
         if primary:
             kept = keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.node_directory(primary))
             on_event(_kept_note(node, kept))
@@ -221,16 +224,23 @@ async def require_spare_files(
                 on_event(Note(f"The copy {kept} is now {shutil.move(kept, cluster.directory)}."))
             except OSError as error:
                 raise CtlError(f"cannot move {kept} out of its node's directory: {error}") from error
+        ended = replace(node, process=None)  # a hanging node is judged by its files too
+        if is_doubtful and not primary and await _is_overtaken(cluster, ended, (), fleet):
+            on_event(_kept_note(node, keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.directory)))
 
 
-async def _restarted_primary(cluster: LocalCluster, replica: LocalNode, fleet: Fleet) -> LocalNode | None:
-    """Its primary, if that has started since the replica last wrote its file, and may lack some of it."""
+async def _changed_primary(cluster: LocalCluster, replica: LocalNode, fleet: Fleet) -> LocalNode | None:
+    """Its primary, if that has started since the replica last wrote its file, and may lack some of it.
+
+    With sentinels, a promotion counts too: the file of a former primary may still name its predecessor.
+    """
     name, own = await _primary_name(cluster, replica, fleet), _file_data(cluster, replica)
     for primary in cluster.servers if name else ():
         if name == (str(primary.port) if cluster.watched else cluster.node_id(primary)):
-            uptime_s = int((await info_of(cluster, primary, fleet)).get("uptime_in_seconds", 0))
-            has_restarted = time.time() - uptime_s + 1 >= own.at_s
-            if has_restarted and not (await _data(cluster, primary, fleet)).contains(own):
+            info = await info_of(cluster, primary, fleet)
+            has_restarted = time.time() - int(info.get("uptime_in_seconds", 0)) + 1 >= own.at_s
+            is_promoted = cluster.watched and info.get("second_repl_offset", "-1") != "-1"
+            if (has_restarted or is_promoted) and not (await _data(cluster, primary, fleet)).contains(own):
                 return primary
     return None
 
