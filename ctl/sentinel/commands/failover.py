@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import click
@@ -23,7 +24,11 @@ from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.failover import Promotion, best_leader, fail_over, hands_over
 from ctl.sentinel.execute.gather import MonitoredPrimary
-from ctl.sentinel.snapshot import SentinelSnapshot, flags_of
+from ctl.sentinel.snapshot import SentinelSnapshot, address_of, flags_of
+from ctl.snapshot import Member
+
+PROMOTABLE_SILENCE_MS = 5000
+"""Sentinels promote no replica whose last reply is older."""
 
 
 @click.command("failover", cls=Verb, example="ctl sentinel failover --addr 10.0.0.1:26379")
@@ -43,50 +48,81 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
     """
     where = sentinel_target(options)
     snapshot = run(lambda: look(where.watch))
-    require_own_addresses(snapshot.servers.members)
-    primary, leader = snapshot.primary, best_leader(snapshot)
+    primary = snapshot.primary
     risks: list[str] = []
+    notes: list[str] = []
+    checked: set[str] = set()
 
     def warn(risk: str) -> None:
         risks.append(risk)
         if not as_json:
             say(risk, err=True)
 
-    is_down = not primary.reachable or "s_down" in flags_of(leader.primary)
-    if is_down or not hands_over(leader):
-        warn(f"{primary.name} cannot hand over, so the most recent writes may be lost.")
-        for replica in snapshot.unsynced:
-            warn(
-                f"{replica.name} has not synced with it, and may have old data or none. "
-                f"If it is promoted, that replaces the data of {primary.name}."
-            )
-    with progress_with_notes(quiet=as_json) as (on_event, notes):
-        check = SuccessorCheck(replica_comparison(), where.watch.server_credentials, timeout, on_event)
-        incomplete = run(lambda: _losses(snapshot, check))
-    for text in incomplete:
-        warn(text)
-    if skewed := takeover_risk(snapshot.servers, snapshot.candidates, primary):
-        warn(skewed)
-    if incomplete or skewed or (is_down and snapshot.unsynced) or not hands_over(leader):
-        confirm(f"Replace {primary.name}?", yes=yes, as_json=as_json)
-    if (now := run(lambda: look(where.watch)).primary).address != primary.address:
-        raise CtlError(f"{now.name} has taken over meanwhile, so nothing was done")
+    def review(now: SentinelSnapshot, doubts: Sequence[str] = ()) -> bool:
+        """Checks what is new in this look. Returns whether that took time, so that it may be outdated."""
+        require_own_addresses(now.servers.members)
+        new = [each for each in now.candidates if each.node_id not in checked]
+        checked.update(each.node_id for each in new)
+        with progress_with_notes(quiet=as_json) as (on_event, remarks):
+            check = SuccessorCheck(replica_comparison(), where.watch.server_credentials, timeout, on_event)
+            losses = run(lambda: _losses(now, new, check))
+        notes.extend(remarks)
+        found = dict(_hand_over_risks(now)) | dict.fromkeys([*losses, *doubts], True)
+        unsaid = [text for text in found if text not in risks]
+        for text in unsaid:
+            warn(text)
+        if asks := any(found[text] for text in unsaid):
+            confirm(f"Replace {primary.name}?", yes=yes, as_json=as_json)
+        return bool(new) or asks
+
+    review(snapshot)
+    while True:
+        snapshot = run(lambda: look(where.watch))
+        if snapshot.primary.address != primary.address:
+            raise CtlError(f"{snapshot.primary.name} has taken over meanwhile, so nothing was done")
+        if not review(snapshot, [*_hidden_candidates(snapshot)]):
+            break
     with progress(quiet=as_json) as on_event:
         done = run(lambda: _carry_out(where.watch, snapshot, on_event, timeout))
     if is_unexpected := not (done.is_handed_over or risks):
         warn(
             f"{primary.name} has not confirmed a hand-over, so the most recent writes may be lost. "
-            f"The sentinels' user needs the command FAILOVER; see the log of {leader.address}."
+            f"The sentinels' user needs the command FAILOVER; see the log of {best_leader(snapshot).address}."
         )
     _show(snapshot, done, risks + notes, as_json=as_json)
     if is_unexpected and not yes:
         click.get_current_context().exit(EXIT_FAILED)
 
 
-async def _losses(snapshot: SentinelSnapshot, check: SuccessorCheck) -> list[str]:
+def _hand_over_risks(snapshot: SentinelSnapshot) -> Iterator[tuple[str, bool]]:
+    """Warnings if the primary cannot hand over, each with whether it needs a confirmation."""
+    name, leader = snapshot.primary.name, best_leader(snapshot)
+    if snapshot.primary.reachable and "s_down" not in flags_of(leader.primary) and hands_over(leader):
+        return
+    yield f"{name} cannot hand over, so the most recent writes may be lost.", not hands_over(leader)
+    for replica in snapshot.unsynced:
+        doubt = f"{replica.name} has not synced with it, and may have old data or none."
+        yield f"{doubt} If it is promoted, that replaces the data of {name}.", True
+
+
+def _hidden_candidates(snapshot: SentinelSnapshot) -> Iterator[str]:
+    """Warnings about the replicas that the leader may promote, although they do not answer ctl."""
+    for each in best_leader(snapshot).replicas:
+        if (
+            address_of(each) in snapshot.servers.unreachable
+            and not flags_of(each) & {"s_down", "disconnected"}
+            and int(each["last-ok-ping-reply"]) < PROMOTABLE_SILENCE_MS
+            and each["slave-priority"] != "0"
+        ):
+            yield f"{address_of(each)} answers the sentinels but not ctl, so it may be promoted unchecked."
+
+
+async def _losses(
+    snapshot: SentinelSnapshot, candidates: Sequence[Member], check: SuccessorCheck
+) -> list[str]:
     """What the promotion of each candidate would lose. Sentinels can do without one that hangs."""
     found, servers = [], snapshot.servers
-    for each in snapshot.candidates:
+    for each in candidates:
         try:
             if text := lacking(servers, each.node_id) or await check.difference(servers, each):
                 found.append(f"{text}. If it is promoted, those writes are lost.")
@@ -94,6 +130,8 @@ async def _losses(snapshot: SentinelSnapshot, check: SuccessorCheck) -> list[str
             found.append(f"{each.name} cannot be compared with its primary: {error.text}.")
         if text := eviction_risk(each, snapshot.primary):
             found.append(f"{text}.")
+    if skewed := takeover_risk(servers, candidates, snapshot.primary):
+        found.append(skewed)
     return found
 
 

@@ -88,6 +88,11 @@ async def _promote(
         refusal = refused(leader, "SENTINEL FAILOVER", error)
         raise CtlError(refusal.text, HINTS.get(error.code, refusal.hint)) from error
     promoted = await _until_replaced(party, snapshot, leader, on_event, deadline_s, timeout_s)
+    if promoted in snapshot.servers.unreachable:
+        raise CtlError(
+            f"{promoted} is the primary now, but it did not answer ctl before, and has not been checked",
+            "See `ctl sentinel check`.",
+        )
     promoted_s = trio.current_time()
     await wait_for_convergence(
         party,
