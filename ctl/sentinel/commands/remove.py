@@ -10,16 +10,20 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.errors import CtlError
+from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import require_own_addresses
 from ctl.execute.local.cluster import kept_files
 from ctl.execute.local.old_files import require_spare_files
+from ctl.plan.change import Leave
+from ctl.plan.durable import write_risks
 from ctl.plan.steps import Note, OnEvent
+from ctl.render.console import say
 from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
-from ctl.sentinel.execute.membership import end_local, forget
-from ctl.sentinel.plan.membership import Removal, plan_removal
+from ctl.sentinel.execute.membership import STOP_IT, end_local, forget
+from ctl.sentinel.plan.membership import Removal, also_forgotten, plan_removal
 from ctl.sentinel.render import show
 from ctl.sentinel.snapshot import SentinelSnapshot
 
@@ -44,16 +48,32 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
     leaver = plan_removal(before, node)
     own = target.local is not None and leaver.address in target.local.addresses
     if leaver.answers and not own:
-        raise CtlError(
-            f"{leaver.address} is still running, and ctl did not start it", "Stop it, then remove it again."
-        )
+        raise CtlError(f"{leaver.address} is still running, and ctl did not start it", STOP_IT)
+    said = [] if as_json else run(lambda: _risks(target, before, leaver))
+    for risk in said:
+        say(risk, err=True)
     ends = f"Stop {leaver.address}, remove its files and" if own else "Have the sentinels"
     confirm(f"{ends} forget {'it' if own else leaver.address}?", yes=yes, as_json=as_json)
     before = run(lambda: look(target.watch))  # it may have been promoted during the question
     leaver = plan_removal(before, node)
     with progress_with_notes(quiet=as_json) as (on_event, notes):
+        for risk in run(lambda: _risks(target, before, leaver)):
+            if risk not in said:
+                on_event(Note(risk))
         snapshot = run(lambda: _remove(target, before, leaver, on_event, timeout))
     show(snapshot, as_json=as_json, removed=str(leaver.address), notes=[*notes])
+
+
+async def _risks(target: SentinelTarget, snapshot: SentinelSnapshot, leaver: Removal) -> list[str]:
+    risks = [*also_forgotten(snapshot, leaver)]
+    if leaver.is_sentinel or not leaver.answers:
+        return risks
+    async with Fleet(target.watch.server_credentials) as fleet:
+        try:
+            required = await required_replicas(fleet, snapshot.servers)
+        except CtlError as error:
+            return [*risks, f"The primary may need this replica to accept writes: {error.text}."]
+    return [*risks, *write_risks(snapshot.servers, [Leave(str(leaver.address), leaver.address)], required)]
 
 
 async def _remove(
@@ -70,5 +90,4 @@ async def _remove(
         on_event(Note(f"The sentinel {silent} does not answer, and still knows {leaver.address}. {again}"))
     staying = tuple(view.address for view in before.sentinels if view.address != leaver.address)
     async with replace(target.watch, sentinels=staying).party() as party:
-        await forget(party, before, leaver, on_event, timeout_s=timeout_s)
-        return await party.look()
+        return await forget(party, before, leaver, on_event, timeout_s=timeout_s)

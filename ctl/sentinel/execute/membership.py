@@ -27,13 +27,14 @@ from ctl.sentinel.execute.deployment import save_sentinel
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of
 from ctl.sentinel.execute.strangers import require_no_strangers, require_unwatched
 from ctl.sentinel.plan.membership import AlreadyMemberError, Removal, require_unused
-from ctl.sentinel.snapshot import SentinelSnapshot
+from ctl.sentinel.snapshot import SentinelSnapshot, address_of
 from ctl.snapshot import Address, parse_info, server_name
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
 LOOK_EVERY_S = 0.1
 TAKEN = "Duplicate master name"
+STOP_IT = "Stop it, then remove it again."
 OF_ALL = ("sentinel-user", "sentinel-pass", "resolve-hostnames", "announce-hostnames")
 OF_PRIMARY = ("auth-user", "auth-pass", "rename-command", "notification-script", "client-reconfig-script")
 
@@ -270,7 +271,7 @@ async def forget(
     on_event: OnEvent,
     *,
     timeout_s: float,
-) -> None:
+) -> SentinelSnapshot:
     """Makes the sentinels forget a removed replica or sentinel, which they never do by themselves.
 
     Resets one sentinel at a time and waits until it has rediscovered all the others, because a sentinel that
@@ -279,6 +280,8 @@ async def forget(
     staying = [view.address for view in snapshot.sentinels if view.address != leaver.address]
     replicas = sum(each.reachable and each.address != leaver.address for each in snapshot.replicas)
     deadline_s = trio.current_time() + timeout_s
+    if not leaver.is_sentinel:
+        await _until_dropped(party.servers, snapshot, leaver.address, on_event, timeout_s)
     for address in staying:
         title = f"have {address} forget {leaver.address}"
         on_event(StageStarted(title))
@@ -291,6 +294,29 @@ async def forget(
             raise UnreachableError(str(error)) from error
         await _until_it_knows(party, address, replicas, len(staying) - 1, on_event, deadline_s, timeout_s)
         on_event(StageDone(title, round((trio.current_time() - began_s) * 1000)))
+    after = await party.look()
+    known = (each for view in after.sentinels for each in (*view.instances(), *view.peers))
+    if leaver.address in map(address_of, known):
+        raise CtlError(f"the sentinels have found {leaver.address} again", STOP_IT)
+    return after
+
+
+async def _until_dropped(
+    fleet: Fleet, snapshot: SentinelSnapshot, replica: Address, on_event: OnEvent, timeout_s: float
+) -> None:
+    """Sentinels would learn of the replica again while the primary lists it. Raises CtlError."""
+    primary = watching_of(snapshot).primary
+    listed = f"the primary still lists {replica}, and drops a hanging replica only after its repl-timeout"
+    with trio.move_on_after(timeout_s):
+        while True:
+            info = await _info(fleet, primary)
+            if parse_info(info).get("role") != "master":
+                raise CtlError(f"{primary} is no longer the primary", "Run it again after the failover.")
+            if f":ip={replica.host},port={replica.port}," not in info:
+                return
+            on_event(Waiting(listed))
+            await trio.sleep(LOOK_EVERY_S)
+    raise CtlError(f"after {timeout_s:g} s {listed}", STOP_IT)
 
 
 async def _until_it_knows(

@@ -146,6 +146,8 @@ def wrong_roles(snapshot: SentinelSnapshot) -> Iterator[Finding]:
 def no_replica(snapshot: SentinelSnapshot) -> Iterator[Finding]:
     able = [replica for replica in snapshot.replicas if replica.healthy]
     if not able:
+        of_writes = replication.unconfirmed_writes(Inspection(snapshot.servers))
+        yield from (for_standalone(each) for each in of_writes if each.code == "writes-refused")
         yield Finding(
             "warning",
             "no-replica",

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from ctl.node_names import Identity, matching
 from ctl.plan.only_copy import require_not_ahead
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
-from ctl.sentinel.snapshot import SentinelSnapshot
-from ctl.snapshot import Address, parse_info
+from ctl.sentinel.snapshot import SentinelSnapshot, address_of
+from ctl.snapshot import Address, Member, parse_info
 from ctl.text import count
 
 
@@ -56,7 +57,57 @@ def plan_removal(snapshot: SentinelSnapshot, name: str) -> Removal:
             f"the sentinel {silent} does not answer, and would still know {leaver.address}",
             f"Start it, or remove it first: `ctl sentinel remove {silent}`.",
         )
+    strays = {each.address: each for each in snapshot.replicas if not _will_rejoin(snapshot, each)}
+    if strays and leaver.address not in {*strays, *snapshot.silent}:
+        raise _stray_error(snapshot, next(iter(strays.values())))
     return leaver
+
+
+def _will_rejoin(snapshot: SentinelSnapshot, server: Member) -> bool:
+    """Whether it was last seen following the primary. After a reset, sentinels find only those that do."""
+    primary = snapshot.primary
+    if server.reachable:
+        return server.link_state == "up" or server.line.primary_id == primary.node_id
+    return any(
+        each.get("role-reported") == "slave"
+        and Address(each["master-host"], int(each["master-port"])) == primary.address
+        for view in snapshot.sentinels
+        for each in view.replicas
+        if address_of(each) == server.address
+    )
+
+
+def _stray_error(snapshot: SentinelSnapshot, stray: Member) -> PlanError:
+    if stray.reachable:
+        return PlanError(
+            f"{stray.name} does not follow the primary, and the sentinels would forget it too",
+            f"Wait until it does, or send it {_rejoin_command(snapshot)}.",
+        )
+    return NoAnswerError(
+        f"{stray.name} does not answer; the sentinels would forget it too, and it may return as a primary",
+        f"Start it, or remove it first: `ctl sentinel remove {stray.name}`.",
+    )
+
+
+def _rejoin_command(snapshot: SentinelSnapshot) -> str:
+    primary = snapshot.primary.address
+    assert primary is not None, "sentinels know where it is"
+    return f"REPLICAOF {primary.host} {primary.port}"
+
+
+def also_forgotten(snapshot: SentinelSnapshot, leaver: Removal) -> Iterator[str]:
+    """Sentences about the other servers that the sentinels lose with this removal."""
+    for each in (each for each in snapshot.replicas if each.address != leaver.address):
+        if not _will_rejoin(snapshot, each):
+            yield (
+                f"The sentinels forget {each.name} too, and it may run as a second primary. "
+                f"To have it rejoin, which replaces its data, send it {_rejoin_command(snapshot)}."
+            )
+        elif not each.reachable:
+            yield (
+                f"The sentinels forget {each.name} too, until it reconnects to the primary. "
+                "After a failover, it needs a REPLICAOF for that."
+            )
 
 
 def _find(snapshot: SentinelSnapshot, name: str) -> Removal:

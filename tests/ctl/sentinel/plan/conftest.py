@@ -60,12 +60,15 @@ class Watched:
             for other, address in enumerate(self.addresses)
             if other != number and other not in changes.get("unknown", ())
         ]
+        follows = {"role-reported": "slave", "master-host": primary["ip"], "master-port": primary["port"]}
         return SentinelView(
             address=self.addresses[number],
             sentinel_id=f"{number}" * 40,
             info={"sentinel_tilt": "0", **changes.get("info", {})},
             primary={} if changes.get("watches") is False else primary,
-            replicas=tuple(instance(server) for server in changes.get("replicas", self.servers[1:])),
+            replicas=tuple(
+                instance(server, **follows) for server in changes.get("replicas", self.servers[1:])
+            ),
             peers=tuple(peers),
             quorum_problem=changes.get("quorum_problem", ""),
         )

@@ -8,7 +8,7 @@ import pytest
 
 from ctl.errors import EXIT_FAILED, EXIT_USAGE
 from ctl.plan.steps import PlanError
-from ctl.sentinel.plan.membership import plan_removal, require_unused
+from ctl.sentinel.plan.membership import also_forgotten, plan_removal, require_unused
 from ctl.snapshot import Address
 
 
@@ -58,3 +58,12 @@ def test_an_empty_server_may_become_a_replica(watched: Any) -> None:
 def test_one_dead_sentinel_does_not_keep_another_from_leaving(watched: Any) -> None:
     snapshot = watched(sentinels={0: {"primary": {"quorum": "1"}}, 1: None, 2: None}).build()
     assert not plan_removal(snapshot, "10.0.0.3:26379").answers
+
+
+def test_a_second_primary_is_forgotten_only_with_a_dead_sentinel(watched: Any) -> None:
+    infos = {1: {"role": "master", "master_link_status": "down"}}
+    with pytest.raises(PlanError, match="does not follow the primary"):
+        plan_removal(watched(infos=infos).build(), "10.0.0.3:26379")
+    snapshot = watched(infos=infos, sentinels={2: None}).build()
+    [risk] = also_forgotten(snapshot, plan_removal(snapshot, "10.0.0.3:26379"))
+    assert "REPLICAOF 10.0.0.1 6379" in risk
