@@ -134,6 +134,13 @@ class HandOver:
 
 
 @dataclass(frozen=True, slots=True)
+class SaveRole:
+    """CONFIG REWRITE: FAILOVER has changed the server's role, but not its file."""
+
+    link: LinkId
+
+
+@dataclass(frozen=True, slots=True)
 class KillScript:
     """SCRIPT KILL: the server answers BUSY for too long."""
 
@@ -148,5 +155,7 @@ class Crash:
 
 
 Local = Event | Log | ReconfigureClients | Crash
-Network = Open | Close | SendPing | AskInfo | AskOther | PublishHello | Follow | HandOver | KillScript
+Network = (
+    Open | Close | SendPing | AskInfo | AskOther | PublishHello | Follow | HandOver | SaveRole | KillScript
+)
 Effect = Persist | Local | Network

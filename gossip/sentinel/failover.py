@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.discovery import Discovery
-from gossip.sentinel.effects import Crash, Follow, HandOver, Level
+from gossip.sentinel.effects import Crash, Follow, HandOver, Level, SaveRole
 from gossip.sentinel.election import Election
 from gossip.sentinel.links import InstanceLinks
 from gossip.sentinel.model import (
@@ -229,6 +229,8 @@ class Failovers:
             ctx.local.append(Crash("after the promotion"))
         self._go_to(master, failover, FailoverStep.RECONF_SLAVES)
         was_well = failover.handing_over
+        if was_well:
+            ctx.network.extend(SaveRole(link.id) for link in (replica.link, master.link) if link.is_open)
         self._discovery.switch(master, replica.address, leads=True)
         if not was_well:
             self._recall(master)

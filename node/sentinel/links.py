@@ -199,6 +199,8 @@ class ServerLink:
                 self._order(address)
             case effects.HandOver(replica=replica, timeout_ms=timeout_ms):
                 self._hand_over(replica, replica.hostname or replica.ip, timeout_ms)
+            case effects.SaveRole():
+                ask([self._command_name("CONFIG"), b"REWRITE"], _ignore)
             case effects.KillScript():
                 ask([self._command_name("SCRIPT"), b"KILL"], _ignore)
 

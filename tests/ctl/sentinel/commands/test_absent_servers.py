@@ -101,3 +101,10 @@ def test_a_removal_warns_if_writes_need_the_replica(watched: Any, deploy: Deploy
     send(port, "ACL SETUSER default -config")
     assert "may need this replica" in watched.json("remove", str(port + 1), "--yes")["notes"][0]
     wait_until(lambda: "writes-refused" in problems(watched))
+
+
+def test_both_servers_save_their_roles_after_a_hand_over(watched: Any, deploy: Deploy) -> None:
+    deploy(1)
+    watched("failover")
+    old, new = map(watched.cluster.conf_path, watched.cluster.servers)
+    wait_until(lambda: "\nreplicaof " in old.read_text() and "\nreplicaof " not in new.read_text())
