@@ -16,6 +16,7 @@ from node.dispatch.effects import first_use_bytes
 USE_BYTES = 4  # of a key's LRU/LFU data
 _READERS_BYTES = 2 << 20  # for the connections and first commands of clients that return during a scan
 _ROOM_SHARE = 0.1  # of the limit: the most that a surplus leaves free
+_WARM_BYTES = 2 << 20  # what a process allocates only after its load, such as the replies to COMMAND
 _HOVER_SHARE = 0.05  # of the limit: a full cache may be above it for a moment
 _SPARE_BYTES = 64 << 20  # of the machine's or container's memory
 
@@ -161,35 +162,46 @@ class DeferredSurplus:
 
     def __init__(self) -> None:
         self._original = DataUsage(0, 0, 0)
-        self.size_bytes = self.most_bytes = 0
+        self.size_bytes = self.most_bytes = self._needed_bytes = 0
 
     def compare(self, key_bytes: int, original: DataUsage, error_bytes: int) -> None:
-        """Both must describe the same data. `key_bytes` may be too high by `error_bytes`.
-
-        Within that error the original's surplus stands, or every restart would shift it.
+        """Both must describe the same data. `key_bytes` may be too high by `error_bytes`, or lack
+        `_WARM_BYTES`. Within those bounds the original's surplus stands, or every restart would shift it.
         """
-        size_bytes, self._original = key_bytes - original.key_bytes, original
+        size_bytes = key_bytes - original.key_bytes
+        if 0 < (missing_bytes := original.surplus_bytes - size_bytes) <= min(size_bytes, _WARM_BYTES):
+            size_bytes += missing_bytes
+            original = DataUsage(key_bytes - size_bytes, original.other_bytes + missing_bytes, size_bytes)
+        self._original = original
         self.most_bytes = max(size_bytes - error_bytes, min(size_bytes, original.surplus_bytes), 0)
+        self.size_bytes = self.most_bytes
+
+    def usage(self, key_bytes: int, other_bytes: int, limit_bytes: int) -> DataUsage:
+        """The original's other memory is still expected, as far as it has room."""
+        if self.size_bytes:
+            other_bytes = max(other_bytes, min(self._original.other_bytes, limit_bytes - key_bytes))
+        return DataUsage(key_bytes, other_bytes, self.size_bytes)
 
     def fit(self, key_bytes: int, limit_bytes: int, margin_bytes: int) -> None:
         """Eviction frees `margin_bytes` beyond the limit, and that must remain room for writes."""
         usable_bytes = limit_bytes - self._original.other_bytes
         room_bytes = min(usable_bytes - self._original.key_bytes, int(_ROOM_SHARE * limit_bytes))
         over_bytes = key_bytes - usable_bytes
-        if room_bytes < -_HOVER_SHARE * limit_bytes:
-            self.size_bytes = 0
+        wanted_bytes = max(over_bytes + max(room_bytes, 2 * margin_bytes), 0)
+        has_fitted = room_bytes >= -_HOVER_SHARE * limit_bytes
+        self._needed_bytes = min(wanted_bytes, self.most_bytes) if has_fitted else 0
+        if self._needed_bytes and over_bytes > 0 and not has_spare_memory():
+            self.size_bytes = min(self._needed_bytes, self.size_bytes, over_bytes + 2 * margin_bytes)
         else:
-            if over_bytes > 0 and not has_spare_memory():
-                room_bytes = 0
-            self.size_bytes = min(max(over_bytes + max(room_bytes, 2 * margin_bytes), 0), self.most_bytes)
+            self.size_bytes = self._needed_bytes
 
     def settle(self) -> None:
-        """Gives up the part that `fit` has found unnecessary."""
-        self.most_bytes = self.size_bytes
+        """Call after `fit`. Gives up the part that it has found unnecessary."""
+        self.most_bytes = self._needed_bytes
 
     def count(self, size_bytes: int) -> None:
         self.most_bytes = max(self.most_bytes - max(size_bytes, 0), 0)
-        self.size_bytes = min(self.size_bytes, self.most_bytes)
+        self.size_bytes = max(self.size_bytes - max(size_bytes, 0), 0)
 
     def count_all(self) -> None:
         self.size_bytes = self.most_bytes = 0

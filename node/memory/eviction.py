@@ -298,7 +298,7 @@ class Eviction:
         other_bytes += _CLIENT_BYTES * len(self._clients.by_id)
         stale_bytes = self._counted_dead_bytes() + self._indexes.dropped_bytes()
         used_bytes = self._watch.limited_bytes() - self.not_counted_bytes() - stale_bytes
-        return DataUsage(used_bytes - other_bytes, other_bytes, self._surplus.size_bytes)
+        return self._surplus.usage(used_bytes - other_bytes, other_bytes, self._limit_bytes)
 
     def follow_original(self, original: DataUsage | None) -> None:
         """Takes what the present data needed on the node that they came from; None if that is unknown."""
@@ -318,8 +318,10 @@ class Eviction:
 
     def settle_surplus(self) -> None:
         """Called every second. Only a fresh measurement with complete indexes shows what has been freed."""
-        is_primary = self._replication.is_primary and StateFlag.LOADING not in self._server_state
-        if self._surplus.most_bytes and is_primary and not self._indexes.is_indexing():
+        if not self._surplus.most_bytes or StateFlag.LOADING in self._server_state:
+            return
+        takes_writes = self._replication.is_primary or not self._replication.follower.is_read_only
+        if takes_writes and not self._indexes.is_indexing():
             self._watch.measure()
             self._fit_surplus()
             self._surplus.settle()

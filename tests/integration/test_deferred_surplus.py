@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 
+from address_space import room_of
 from shoal.testing import Node
 from waiting import wait_until
 
@@ -173,8 +174,9 @@ def test_the_originals_backlog_and_connections_hide_no_surplus() -> None:
             client.zadd(next(NAMES), {number: number for number in range(100)})
         use()
         fill(client, 0.95)
-        client.save()
-        node.restart()
+        for _ in range(2):
+            client.save()
+            node.restart()
         connections.close()
         use()
         assert_has_the_originals_room(client)
@@ -203,3 +205,25 @@ def test_a_quiet_aof_gets_few_marks() -> None:
             client.incr("counter")
             wait_until(lambda: client.info()["uptime_in_seconds"] > now_s)
         assert path.read_bytes().count(b"#shoal-usage") == 1
+
+
+def test_restarts_do_not_wear_the_surplus_down(promoted: Node) -> None:
+    client = connect(promoted)
+    client.config_set("maxmemory", int(1.04 * LIMIT))
+    client.config_rewrite()
+    before = deferred(client)
+    for _ in range(4):
+        promoted.call("COMMAND", "DOCS")
+        client.incr("counter")
+        promoted.restart()
+    assert deferred(client) > before - 0.02
+
+
+def test_the_room_returns_after_the_machine_was_short_of_memory(promoted: Node) -> None:
+    client = connect(promoted)
+    info = client.info()
+    with room_of(info["process_id"], 50 << 20):
+        wait_until(lambda: counted(client) > 0.98)
+        wait_until(lambda: client.info()["uptime_in_seconds"] > info["uptime_in_seconds"] + 2)
+    wait_until(lambda: counted(client) < 0.97)
+    assert_has_the_originals_room(client)
