@@ -320,8 +320,7 @@ class Eviction:
         """Called every second. Only a fresh measurement with complete indexes shows what has been freed."""
         if not self._surplus.most_bytes or StateFlag.LOADING in self._server_state:
             return
-        takes_writes = self._replication.is_primary or not self._replication.follower.is_read_only
-        if takes_writes and not self._indexes.is_indexing():
+        if self._is_own_data() and not self._indexes.is_indexing():
             self._watch.measure()
             self._fit_surplus()
             self._surplus.settle()

@@ -106,9 +106,9 @@ class UsageMarks:
         self._eviction.follow_original(_parse(aux.get(_FIELD, b"")))
 
     def _take(self, mark: bytes) -> None:
-        """A writable replica ignores the stream's marks: its own keys would pass for a surplus."""
-        is_loading = StateFlag.LOADING in self._server_state
-        if mark.startswith(USAGE) and (is_loading or self._replication.follower.is_read_only):
+        """A writable replica that evicts ignores the stream's marks, or its own keys would have no limit."""
+        is_loading, follower = StateFlag.LOADING in self._server_state, self._replication.follower
+        if mark.startswith(USAGE) and (is_loading or follower.is_read_only or not follower.may_evict):
             self._eviction.follow_original(_parse(mark.removeprefix(USAGE)))
             self._is_aof_current |= not is_loading
 

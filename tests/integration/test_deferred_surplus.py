@@ -227,3 +227,17 @@ def test_the_room_returns_after_the_machine_was_short_of_memory(promoted: Node) 
         wait_until(lambda: client.info()["uptime_in_seconds"] > info["uptime_in_seconds"] + 2)
     wait_until(lambda: counted(client) < 0.97)
     assert_has_the_originals_room(client)
+
+
+def test_a_writable_replica_that_does_not_evict_has_its_primarys_room() -> None:
+    config = CONFIG | {"replica-read-only": "no", "zset-max-listpack-entries": 0}
+    with Node(config=CONFIG) as primary, Node(config=config) as replica:
+        original, copy = connect(primary), connect(replica)
+        follow(replica, primary)
+        for _ in range(1500):
+            original.zadd(next(NAMES), {number: number for number in range(100)})
+        fill(original, 0.95)
+        assert original.wait(1, 60_000) == 1
+        wait_until(lambda: counted(copy) < 0.97)
+        copy.replicaof("NO", "ONE")
+        assert_has_the_originals_room(copy)
