@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.settings import readable_settings
 from ctl.plan.change import Failover, Restart, Step
@@ -23,6 +24,10 @@ from ctl.snapshot import ClusterSnapshot, Member
 NO_COMPARISON = "SHOAL_TRUST_REPLICAS"
 HOW_TO_SKIP = f"{NO_COMPARISON}=1 skips the comparison"
 _IGNORES_LIMIT = "replica-ignore-maxmemory"
+
+
+class UncomparedError(CtlError):
+    """A replica has a value that cannot be compared with its primary's."""
 
 
 class ReplicaVerdict(NamedTuple):

@@ -54,7 +54,7 @@ from ctl.execute.rdb import READ_BYTES, Cutter, Entry, Library
 from ctl.execute.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
 from ctl.execute.settings import current_settings
 from ctl.execute.steady_time import clock_step_ms
-from ctl.execute.successors import CompareReplica, SuccessorCheck, needs_comparison
+from ctl.execute.successors import CompareReplica, SuccessorCheck, UncomparedError, needs_comparison
 from ctl.execute.users import shared_users
 from ctl.inspection import user_digest
 from ctl.plan.clocks import offset_from_ctl_ms
@@ -153,12 +153,21 @@ async def _complete_sources(
         if isinstance(event, Note):
             notes.append(event.text)
 
+    async def is_in_doubt(source: ShardSource) -> bool:
+        if ask.compare is None:
+            return await needs_comparison(ask.credentials, source.primary, source.giver)
+        check = SuccessorCheck(ask.compare, ask.credentials, ask.timeout_s, on_event, may_pause=False)
+        try:
+            difference = await check.difference(snapshot, source.giver)
+        except UncomparedError as error:
+            notes.append(f"{error.text}.")
+            return True
+        if difference:
+            raise CtlError(difference, f"{COPY_AGAIN} Until then, leave --from-replicas out.")
+        return False
+
     for at, each in enumerate(sources):
-        if ask.compare is not None:
-            check = SuccessorCheck(ask.compare, ask.credentials, ask.timeout_s, on_event, may_pause=False)
-            if difference := await check.difference(snapshot, each.giver):
-                raise CtlError(difference, f"{COPY_AGAIN} Until then, leave --from-replicas out.")
-        elif await needs_comparison(ask.credentials, each.primary, each.giver):
+        if await is_in_doubt(each):
             sources[at] = ShardSource(each.primary, each.primary)
             notes.append(f"{each.primary.name} gave its own snapshot, since its replica may lack writes.")
         if view := sources[at].giver.view:

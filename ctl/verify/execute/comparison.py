@@ -290,8 +290,10 @@ class Comparison:
 
     async def _states(self, side: ServerReader, db: int, keys: list[bytes]) -> list[State]:
         its_db = db if side is self.source else self.selection.target_db(db) or 0
+        if (pieces := self._oversized.get((db, keys[0]))) and self.shift_of and side is self.source:
+            pieces = pieces._replace(shift_ms=self.shift_of(db, keys[0]))
         try:
-            return await read_states(side, its_db, keys, self._oversized.get((db, keys[0])))
+            return await read_states(side, its_db, keys, pieces)
         except UnreadableError:
             self._leave_unread(db, keys[0])
             return await read_states(side, its_db, keys, OUTLINE)

@@ -13,6 +13,7 @@ from ctl.execute.definitions import pairs_of
 from ctl.execute.dump_batches import exact_usages
 from ctl.plan.read_room import has_evictable_keys, reply_bytes, room_bytes
 from ctl.snapshot import parse_info
+from ctl.sources.execute.clocks import FIELD_TIME_MAX_MS, shifted_time
 from ctl.verify.execute.content import digest
 from ctl.verify.execute.side import ServerReader
 from ctl.verify.plan import Kind, ValueSummary
@@ -44,6 +45,7 @@ class Pieces(NamedTuple):
 
     length: int
     most_bytes: int
+    shift_ms: int = 0  # of the expiry times of fields
 
 
 OUTLINE = Pieces(0, 0)
@@ -78,7 +80,7 @@ async def plan_pieces(sides: Sequence[tuple[ServerReader, int]], key: bytes) -> 
 async def read_pieces(side: ServerReader, db: int, key: bytes, pieces: Pieces) -> ValueSummary | None:
     """None if the key is absent. Its parts begin with those of the outline. Raises UnreadableError."""
     outline = await _read_outline(side, db, key)
-    if outline is None or pieces == OUTLINE:
+    if outline is None or not pieces.length:
         return outline
     if outline.length is None:
         raise UnreadableError
@@ -160,7 +162,11 @@ class _PieceReader:
             values.update(map(hash, zip(page[::2], page[1::2], strict=True) if is_hash else page))
             if is_hash and (fields := page[::2]):
                 times = await self._ask("HPEXPIRETIME", "FIELDS", len(fields), *fields, is_optional=True)
-                expiries.update(digest([each]) for each in zip(fields, times, strict=False) if each[1] > 0)
+                expiries.update(
+                    digest([(field, shifted_time(at_ms, self.pieces.shift_ms, FIELD_TIME_MAX_MS))])
+                    for field, at_ms in zip(fields, times, strict=False)
+                    if at_ms > 0
+                )
             if cursor == b"0":
                 return {"value": digest(values), "field-ttl": sum(expiries)}
 

@@ -9,7 +9,7 @@ import trio
 from ctl.backup.plan.backup import TransferProgress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.execute.successors import HOW_TO_SKIP, ReplicaVerdict, SuccessorCheck
+from ctl.execute.successors import HOW_TO_SKIP, ReplicaVerdict, SuccessorCheck, UncomparedError
 from ctl.plan.steps import Waiting
 from ctl.snapshot import Member, keys_by_database
 from ctl.text import count, name_of
@@ -80,7 +80,9 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
     why = "it keeps changing, and is too large to read at once unless you raise maxmemory"
     report.unread += [f"key {name_of(key)!r}: {why}" for key in comparison.undecided_oversized]
     if report.unread and not found:
-        raise CtlError(f"{replica.name} may differ from its primary in {report.unread[0]}", f"{HOW_TO_SKIP}.")
+        raise UncomparedError(
+            f"{replica.name} may differ from its primary in {report.unread[0]}", f"{HOW_TO_SKIP}."
+        )
     return ReplicaVerdict(f"{found[0]}{', and more' if found[1:] else ''}" if found else "", doubt)
 
 

@@ -11,9 +11,12 @@ from typing import Any
 import pytest
 
 from archiving import Archiver
+from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.replication_link import open_link
 from ctl.execute.slots.eviction_watch import EvictionWatch
-from ctl.verify.execute.oversized import read_pieces
+from ctl.snapshot import Address
+from ctl.verify.execute.oversized import Pieces, read_pieces
+from ctl.verify.execute.side import open_server
 from programs import program
 from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
@@ -189,7 +192,9 @@ def test_a_replica_needs_an_equal_value_above_the_room(ctl: Any, tmp_path: Path,
             primary.call("EVAL", script, 1, "large")
         primary.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
         for verb in (("backup", str(tmp_path / "b"), "--from-replicas"), ("failover", replica.address)):
-            said = ctl(*verb, "--addr", primary.address, status=int(kind != "equal"))
+            uses_primary = (verb[0], kind) == ("backup", "unreadable")
+            said = ctl(*verb, "--addr", primary.address, status=int(kind != "equal" and not uses_primary))
+            assert ("gave its own snapshot" in said) == uses_primary
             assert ("'large'" in said, "'wide'" in said) == (kind == "different", kind == "unreadable")
         assert not send(primary.port, "INFO")["evicted_keys"]
 
@@ -208,9 +213,22 @@ def test_a_busy_value_above_the_room_refuses_a_replica(
             return await read_pieces(*arguments)
 
         monkeypatch.setattr("ctl.verify.execute.reading.read_pieces", after_a_write)
-        for verb in (("backup", str(tmp_path / "b"), "--from-replicas"), ("failover", replica.address)):
-            assert "'large'" in ctl(*verb, "--addr", primary.address, status=1)
+        said = ctl("backup", str(tmp_path / "b"), "--from-replicas", "--addr", primary.address)
+        assert "'large'" in said
+        assert "gave its own snapshot" in said
+        assert "'large'" in ctl("failover", replica.address, "--addr", primary.address, status=1)
         ctl("failover", replica.address, "--addr", primary.address, SHOAL_TRUST_REPLICAS="1")
+
+
+async def test_pieces_shift_the_expiry_times_of_fields() -> None:
+    with Node() as node:
+        for key, at_ms in (("early", 1 << 44), ("late", (1 << 44) + 5000)):
+            node.call("HSETEX", key, "PXAT", at_ms, "FIELDS", 1, "field", 1)
+        async with Fleet(Credentials()) as fleet:
+            side = await open_server(fleet, Address("127.0.0.1", node.port), 60)
+            late = await read_pieces(side, 0, b"late", Pieces(10, 1000))
+            assert await read_pieces(side, 0, b"early", Pieces(10, 1000)) != late
+            assert await read_pieces(side, 0, b"early", Pieces(10, 1000, 5000)) == late
 
 
 def test_small_keys_of_another_database_hide_no_unmeasured_values(ctl: Any, create: Create) -> None:
