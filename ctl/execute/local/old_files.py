@@ -49,7 +49,7 @@ from ctl.execute.local.stop_record import final_position, info_of
 from ctl.execute.settings import REFUSE_EMPTY, readable_settings
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.steps import Note, OnEvent
-from ctl.snapshot import Address, keys_by_database
+from ctl.snapshot import Address, NodeLine, keys_by_database, parse_cluster_nodes
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.file import Aux, End, RdbReader, ResizeDb
 from node.resp.client import encode_command
@@ -139,16 +139,35 @@ async def _is_overtaken(
     elif siblings := {*_replicas_of(cluster, node, name or cluster.node_id(node))} - {cluster.node_id(node)}:
         others = [n for n in cluster.nodes if cluster.node_id(n) in siblings and (n in starting or n.running)]
     else:
-        return False
-    for other in others:
-        if not cluster.has_files(other) or await _primary_name(cluster, other, fleet):
-            continue
+        others = []
+    promoted = [n for n in others if cluster.has_files(n) and not await _primary_name(cluster, n, fleet)]
+    for other in promoted or _later_owners(cluster, node):
         own, new = await _data(cluster, node, fleet), await _data(cluster, other, fleet)
         if math.isinf(own.offset) and (final := final_position(cluster, node)):
             own = own._replace(history=((final["master_replid"], int(final["master_repl_offset"])),))
         if (own.history or (math.isinf(own.offset) and not node.running)) and not new.contains(own):
             return await _is_protected(cluster, node, new, fleet, will_run=True)
     return False
+
+
+def _later_owners(cluster: LocalCluster, node: LocalNode) -> list[LocalNode]:
+    """The nodes that claim some of this node's slots with a higher config epoch, according to their files."""
+    if node.running or (own := _own_line(cluster, node)) is None or not own.slots:
+        return []
+    return [
+        other
+        for other in filter(cluster.has_files, cluster.nodes)
+        if (line := _own_line(cluster, other))
+        and line.config_epoch > own.config_epoch
+        and line.slots & own.slots
+    ]
+
+
+def _own_line(cluster: LocalCluster, node: LocalNode) -> NodeLine | None:
+    with suppress(ValueError):
+        if found := re.search(r"(?m)^\w+ \S+ myself,.*", _members(cluster, node)):
+            return parse_cluster_nodes(found[0])[0]
+    return None
 
 
 async def _require_current_sentinels(

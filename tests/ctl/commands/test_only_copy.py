@@ -557,3 +557,18 @@ def test_a_removal_keeps_the_aof_of_a_durable_replica_that_its_primary_may_lack(
     trio.run(prepare_removal)
     assert "is kept as" in notes[0].text
     assert any(b"confirmed" in file.read_bytes() for file in ctl.directory.glob(f"{port}/kept-*/*"))
+
+
+@pytest.mark.parametrize("verb", ["start", "remove-node {} --yes"])
+def test_the_aof_of_a_crashed_primary_outlasts_two_failovers(ctl: Any, create: Create, verb: str) -> None:
+    port = create(2, 1, "--node-option=appendonly=yes", "--node-option=appendfsync=always")
+    send(port + 1, "CONFIG SET masteruser nobody masterauth x")
+    send(port, "CLIENT KILL TYPE replica", "SET a unreplicated")
+    os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
+    send(port + 1, "CLUSTER FAILOVER TAKEOVER")
+    with Redis(port=port + 1) as successor:
+        successor.config_set("masteruser", "", "masterauth", "")
+    ctl("add-node", "--replica-of", str(port + 1), "--yes")
+    ctl("failover", str(ctl.cluster.nodes[-1].port), "--yes")
+    ctl(*verb.format(port).split())
+    assert any(b"unreplicated" in file.read_bytes() for file in ctl.directory.glob("**/kept-*/*"))
