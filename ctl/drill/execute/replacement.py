@@ -40,6 +40,7 @@ from ctl.execute.gather import gather, pause_after
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_files import remove_tree
+from ctl.execute.local.old_files import move_kept_copies
 from ctl.execute.local.processes import send_signal
 from ctl.execute.restart import local_node, run_command
 from ctl.plan.autopilot_status import AutopilotStatus
@@ -74,6 +75,7 @@ class Destroyer:
 
     cluster: LocalCluster | None
     fault: str | None
+    on_event: OnEvent
 
     def check(self, member: Member) -> None:
         if self.fault is None and self.cluster is not None:
@@ -90,6 +92,7 @@ class Destroyer:
         assert self.cluster is not None, "the verb asks for a command otherwise"
         node = local_node(self.cluster, member)
         assert node.process is not None, "it runs"
+        move_kept_copies(self.cluster, node, self.on_event)
         send_signal(node.process, signal.SIGKILL)
         with trio.CancelScope(shield=True):
             if left := await local.stop([node]):

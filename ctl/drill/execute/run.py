@@ -491,7 +491,7 @@ class DrillRunner:
         fault_command, heal_command = self._opts.commands
         return NodeReplacement(
             self._drill,
-            destroyer=Destroyer(self._opts.cluster, fault_command),
+            destroyer=Destroyer(self._opts.cluster, fault_command, self._on_event),
             heal_command=heal_command,
             fleet=self._fleet,
             records=self._records,

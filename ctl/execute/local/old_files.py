@@ -238,14 +238,19 @@ async def require_spare_files(
         if primary:
             kept = keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.node_directory(primary))
             on_event(_kept_note(node, kept))
-        for kept in sorted(cluster.node_directory(node).glob("kept-*")):
-            try:
-                on_event(Note(f"The copy {kept} is now {shutil.move(kept, cluster.directory)}."))
-            except OSError as error:
-                raise CtlError(f"cannot move {kept} out of its node's directory: {error}") from error
+        move_kept_copies(cluster, node, on_event)
         ended = replace(node, process=None)  # a hanging node is judged by its files too
         if is_doubtful and not primary and await _is_overtaken(cluster, ended, (), fleet):
             on_event(_kept_note(node, keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.directory)))
+
+
+def move_kept_copies(cluster: LocalCluster, node: LocalNode, on_event: OnEvent) -> None:
+    """Moves them from a node's directory, which is about to be deleted, to the cluster's. Raises CtlError."""
+    for kept in sorted(cluster.node_directory(node).glob("kept-*")):
+        try:
+            on_event(Note(f"The copy {kept} is now {shutil.move(kept, cluster.directory)}."))
+        except OSError as error:
+            raise CtlError(f"cannot move {kept} out of its node's directory: {error}") from error
 
 
 async def _changed_primary(cluster: LocalCluster, replica: LocalNode, fleet: Fleet) -> LocalNode | None:

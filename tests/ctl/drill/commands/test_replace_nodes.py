@@ -11,6 +11,7 @@ import pytest
 
 from ctl.drill.execute.replacement import Destroyer
 from ctl.execute.autopilot_status import REPORTS
+from ctl.execute.local.node_files import keep_copy
 from ctl.snapshot import Member
 from shoal.testing import Cluster
 from waiting import wait_until
@@ -40,7 +41,9 @@ def test_every_node_is_replaced_and_no_write_is_lost(
         drill = replace(ctl, directory=cluster.directory, group="drill")
         original = {node.address: node.node_id for node in cluster.nodes}
         cluster.primary_of("key").call("SET", "key", "value")
+        kept = keep_copy(drill.cluster.node_directory(drill.cluster.nodes[0]) / "appendonlydir")
         report = drill.json(*DRILL, "--max-lost", "0", "--history", history)
+        assert (cluster.directory / kept.name).exists()
         assert {node.node_id for node in cluster.nodes}.isdisjoint(original.values())
         assert (len(cluster.nodes), len(cluster.voters)) == (len(original), voters)
         assert cluster.primary_of("key").call("GET", "key") == b"value"
