@@ -18,7 +18,8 @@ from pathlib import Path
 from ctl.errors import CtlError, UsageError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
-from ctl.execute.local.node_conf import relocated
+from ctl.execute.local.includes import effective_directives
+from ctl.execute.local.node_conf import Directive, relocated, unquoted
 from ctl.execute.local.node_files import data_files, parse_directives, users_file
 from ctl.execute.local.proxy_port import ports_for_copy
 from ctl.plan.new_ids import new_id, own_id, renew
@@ -70,6 +71,7 @@ def adopt_local(
         addresses = {ids[old]: made.address(new) for old, new in pairs}
         written = [(file, renew(text, name, addresses)) for file, text in texts.items()]
         for old, new in pairs:
+            _require_own_dir(cluster, old)
             _require_own_aof(cluster, old)
             conf = cluster.conf_path(old)
             home = made.node_directory(new)
@@ -87,14 +89,20 @@ def _with_own_users(cluster: LocalCluster, node: LocalNode, text: str) -> str:
     for that copy. Raises CtlError.
     """
     home = cluster.node_directory(node)
-    users = users_file(home, parse_directives(text))
+    users = users_file(home, _directives(cluster, node))
     if users is None or users.resolve().is_relative_to(cluster.directory.resolve()) or not users.exists():
         return text
     try:
         _written(home / ADOPTED_USERS, _read(users))
     except OSError as error:
         raise CtlError(f"cannot write {error.filename}: {error.strerror}") from error
-    return re.sub(r"(?im)^ *aclfile .*$", f"aclfile {ADOPTED_USERS}", text)
+    return re.sub(r"(?im)^ *aclfile .*\n", "", text) + f"aclfile {ADOPTED_USERS}\n"  # after any include
+
+
+def _directives(cluster: LocalCluster, node: LocalNode) -> list[Directive]:
+    """The copy's effective directives, with its paths before the directories are renamed. Raises CtlError."""
+    home, address = cluster.node_directory(node), cluster.address(node)
+    return effective_directives(relocated(_read(cluster.conf_path(node)), address, address, home, {}), home)
 
 
 def without_data(cluster: LocalCluster) -> list[LocalNode]:
@@ -173,6 +181,28 @@ def _check_directories(old: LocalCluster, new: LocalCluster) -> None:
     for home in map(new.node_directory, new.nodes):
         if home not in known and home.exists():
             raise CtlError(f"{home} already exists and belongs to no node", "Give another --base-port.")
+
+
+def _require_own_dir(cluster: LocalCluster, node: LocalNode) -> None:
+    """Raises CtlError if a later `dir` leads out of the copy, unless the original is known to use another."""
+    if cluster.copied_from is None:
+        return
+    home, conf = cluster.node_directory(node), cluster.conf_path(node)
+    used = _working_directory(home, _directives(cluster, node))
+    if used == home.resolve() or used.is_relative_to(cluster.directory.resolve()):
+        return
+    origin = cluster.copied_from / home.name
+    with suppress(CtlError):
+        if used != _working_directory(origin, effective_directives(_read(origin / conf.name), origin)):
+            return
+    raise CtlError(
+        f"{used} is shared with the original",
+        f"Copy its files to {home}, and remove that `dir` from {conf}.",
+    )
+
+
+def _working_directory(home: Path, directives: Sequence[Directive]) -> Path:
+    return home.joinpath(*(unquoted(value) for name, value in directives if name == "dir")).resolve()
 
 
 def _require_own_aof(cluster: LocalCluster, node: LocalNode) -> None:

@@ -150,3 +150,26 @@ def test_directories_of_unmanaged_nodes_are_adopted(
             node.kill()
             node.wait()
     assert said(original) == warned
+
+
+def test_a_copy_shares_no_files_through_added_directives(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    port, source = free_run(2), type(ctl)(tmp_path / "source")
+    source("create", "--nodes=1", "--replicas=0", f"--base-port={port}")
+    source("stop")
+    (users := tmp_path / "users.acl").write_text("user bob on >secret\n")
+    (common := tmp_path / "common.conf").write_text(f"aclfile {users}\n")
+    conf = Path(str(port), "node.conf")
+    text = f"{(source.directory / conf).read_text()}\ninclude {common}\n"
+    (source.directory / conf).write_text(f"{text}dir {tmp_path}\n")
+    shutil.copytree(source.directory, ctl.directory)
+    adopt = ("adopt-copy", f"--base-port={port + 1}", "--yes")
+    assert "is shared with the original" in ctl(*adopt, status=1)
+    (ctl.directory / conf).write_text(text)
+    ctl(*adopt)
+    ctl("start")
+    assert "bob" in ctl("call", "ACL", "USERS")
+    ctl("call", "ACL", "DELUSER", "bob")
+    ctl("call", "ACL", "SAVE")
+    assert "user bob " in users.read_text()
