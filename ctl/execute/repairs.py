@@ -8,7 +8,7 @@ It works from the nodes' current state, in this order:
     3  keys on other primaries are sent to the owner. Such a node imports the slot meanwhile, because it
        would otherwise refuse MIGRATE and reads in a foreign slot. Clients are not affected, since nothing
        redirects them there;
-    4  the slot is made stable wherever it is open, and all nodes must agree.
+    4  the slot is made stable wherever it is open, the owner saves (`receivers`), and all nodes must agree.
 
 If a key is on both sides with the same value, the copy that clients use survives, since they may change it
 at any moment. If the values differ, `keep` decides; without a decision the key stays on both sides. A key
@@ -29,6 +29,7 @@ from ctl.execute.hidden_keys import count_hidden, find_hidden
 from ctl.execute.runner import run
 from ctl.execute.slots.estimate import count_keys_in
 from ctl.execute.slots.eviction_watch import EvictionWatch, SizedKey
+from ctl.execute.slots.receivers import relies_on_snapshots, save_receiver
 from ctl.execute.slots.slot_move import (
     CALL_TIMEOUT_S,
     MIGRATE_TIMEOUT_MS,
@@ -45,6 +46,7 @@ from ctl.execute.slots.targets import require_no_other_keys
 from ctl.plan.create import meet_command
 from ctl.plan.findings.slots import open_anywhere
 from ctl.plan.fix import DuplicateKey
+from ctl.plan.only_copy import may_have_data_file
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Keep, Meet
 from ctl.plan.steps import Await, Plan, Stage
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
@@ -98,6 +100,7 @@ class Repairer:
         self._fleet = context.fleet
         self._watch = None if context.ignore_maxmemory else EvictionWatch(context.fleet)
         self._compared: set[DbKey] = set()
+        self._moves_saved_keys = False
 
     async def bump(self, step: BumpEpoch) -> None:
         snapshot = await self._context.look()
@@ -150,6 +153,8 @@ class Repairer:
             if member.node_id != step.owner and member.view is not None:
                 slots -= await self._sweep(snapshot, member, owner, slots, step.keep)
         await self._close(snapshot, slots)
+        if self._moves_saved_keys and await relies_on_snapshots(self._context, owner.view):
+            await save_receiver(self._context, owner.view, is_required=False)
         await agreed(self._fleet, addresses(snapshot), dict.fromkeys(slots, step.owner), self._context.say)
 
     async def _forward(
@@ -161,6 +166,7 @@ class Repairer:
         await require_no_other_keys(self._fleet, source, slots, _SETTLE_FIRST)
         route = route_between(snapshot, source.node_id, target.node_id)
         await require_databases(self._fleet, route.source, route.target)
+        self._moves_saved_keys |= may_have_data_file(source.view.info)
         mover = KeyMover(
             self._fleet,
             primary_addresses(snapshot),
@@ -216,6 +222,7 @@ class Repairer:
             return SlotSet()
         route = route_between(snapshot, holder.node_id, owner.node_id)
         await require_databases(self._fleet, route.source, route.target)
+        self._moves_saved_keys |= may_have_data_file(holder.view.info)
         waiting = SlotSet()
         for slot in held:
             was_open = slot in holder.line.importing

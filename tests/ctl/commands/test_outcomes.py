@@ -636,6 +636,28 @@ def test_a_reshard_keeps_saved_keys_on_disk(ctl: Any, create: Create) -> None:
     assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
 
 
+@pytest.mark.parametrize("kind", ["open", "foreign", "unsaved", "failing"])
+def test_a_repair_keeps_saved_keys_on_disk(ctl: Any, create: Create, kind: str) -> None:
+    port = create(2, 0)
+    receiver = port + (kind == "foreign")
+    dump = ctl.directory / str(receiver) / "dump.rdb"
+    send(port, f"{SETSLOT} IMPORTING {send(port + 1, 'CLUSTER MYID')}")
+    if kind == "foreign":
+        send(port, "ASKING", "SET {a}b stray", f"{SETSLOT} STABLE", "SAVE")
+    else:
+        send(port + 1, "SET {a}b stray", f"{SETSLOT} MIGRATING {send(port, 'CLUSTER MYID')}")
+        if kind != "unsaved":
+            send(port + 1, "SAVE")
+    if kind == "failing":
+        dump.mkdir()
+        assert "in no file" in ctl("fix", "--yes", "--patience=0")
+        dump.rmdir()
+    else:
+        ctl("fix", "--yes", "--patience=0")
+        assert not dump.exists() if kind == "unsaved" else b"stray" in dump.read_bytes()
+    assert send(receiver, "GET {a}b") == "stray"
+
+
 def test_a_reshard_names_a_receiver_whose_save_points_are_hidden(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     send(port + 1, "SAVE")
