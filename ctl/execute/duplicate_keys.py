@@ -20,11 +20,13 @@ from dataclasses import replace
 import trio
 
 from ctl.execute.databases import filled_databases
+from ctl.execute.dump_batches import exact_usages
 from ctl.execute.fleet import Fleet
 from ctl.execute.idle_times import IdleClock, doubt_about
 from ctl.inspection import Inspection
 from ctl.plan.fix import DuplicateKey, KeyVersion
-from ctl.snapshot import Address
+from ctl.plan.read_room import dump_risks, has_evictable_keys, may_lack_room
+from ctl.snapshot import Address, parse_info
 from node.resp.client import Reply, ReplyError
 
 DUMP_TRAILER_BYTES = 10
@@ -96,6 +98,16 @@ async def asking(
     for command in commands:
         interleaved += [("ASKING",), command]
     return (await fleet.pipeline(address, interleaved, db=db))[1::2]
+
+
+async def above_room(fleet: Fleet, address: Address, keys: Sequence[bytes], *, db: int) -> dict[bytes, int]:
+    """The memory usage of those keys whose DUMP may make the node evict. Raises LinkError."""
+    [text] = await fleet.pipeline(address, [("INFO",)])
+    info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
+    if not (may_lack_room(address, info) and has_evictable_keys(info)):
+        return {}
+    sizes = zip(keys, await asking(fleet, address, exact_usages(keys), db=db), strict=True)
+    return {key: size for key, size in sizes if type(size) is int and dump_risks(address, info, key, size)}
 
 
 async def _glance(fleet: Fleet, clock: IdleClock, node: str, key: bytes, db: int) -> KeyVersion:

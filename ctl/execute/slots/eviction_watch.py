@@ -11,7 +11,7 @@ import trio
 
 from ctl.errors import CtlError
 from ctl.execute.dump_batches import within_room
-from ctl.execute.duplicate_keys import asking
+from ctl.execute.duplicate_keys import above_room, asking
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
 from ctl.execute.rdb import kind_in
 from ctl.execute.slots.stored_size import GROWTH_MAX, encoding_limits, is_string, stored_bytes
@@ -196,6 +196,10 @@ class EvictionWatch:
         """What the source's keys will take on the target. Raises LinkError."""
         sizes = {key: KEY_BYTES + len(key) for key in keys}
         limits = await self._limits_of(target)
+        estimated = await above_room(self._fleet, source, keys, db=db)
+        for key, size_bytes in estimated.items():
+            sizes[key] += size_bytes if await self._limits_of(source) == limits else GROWTH * size_bytes
+        keys = [key for key in keys if key not in estimated]
         for start in range(0, len(keys), DUMPED_KEYS):
             client = await self._fleet.client(source, db=db)
             for some in await within_room(
