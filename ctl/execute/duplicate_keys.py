@@ -35,7 +35,7 @@ UNORDERED = {b"set": ("SMEMBERS",), b"hash": ("HGETALL",), b"zset": ("ZRANGE", "
 
 
 async def find_collisions(
-    fleet: Fleet, inspection: Inspection, slots: Iterable[int], *, spare_idle: bool
+    fleet: Fleet, inspection: Inspection, slots: Iterable[int], *, spare_idle: bool, spare_room: bool
 ) -> list[DuplicateKey]:
     """Keys of `slots` that several answering primaries hold. Raises LinkError, ReplyError."""
     found = []
@@ -52,16 +52,28 @@ async def find_collisions(
                     by_key.setdefault((db, key), {})[member.node_id] = address
         for (db, key), nodes in by_key.items():
             if len(nodes) > 1:
-                found.append(await compare(fleet, slot, key, nodes, db=db, spare_idle=spare_idle))
+                found.append(
+                    await compare(
+                        fleet, slot, key, nodes, db=db, spare_idle=spare_idle, spare_room=spare_room
+                    )
+                )
     return found
 
 
 async def compare(
-    fleet: Fleet, slot: int, key: bytes, nodes: Mapping[str, Address], *, db: int, spare_idle: bool = False
+    fleet: Fleet,
+    slot: int,
+    key: bytes,
+    nodes: Mapping[str, Address],
+    *,
+    db: int,
+    spare_room: bool,
+    spare_idle: bool = False,
 ) -> DuplicateKey:
     """Describes the copies on `nodes`, which are by id. Raises LinkError.
 
-    With `spare_idle`, idle times that show the last use are not reset.
+    With `spare_idle`, idle times that show the last use are not reset. With `spare_room`, no value is read if
+    a node may evict keys for it.
     """
     clocks = [await IdleClock.of(fleet, address) for address in nodes.values()]
     started_s = trio.current_time()
@@ -73,6 +85,9 @@ async def compare(
         await _no_touch(fleet, nodes.values(), "OFF", db)
         if not all(copy.kind for copy in copies) or (spare_idle and not doubt):
             return DuplicateKey(slot, key, tuple(copies), db, doubt)
+    for address in nodes.values() if spare_room else ():
+        if await above_room(fleet, address, [key], db=db):
+            return DuplicateKey(slot, key, tuple(copies), db, doubt, lacks_room=address)
     copies = [await _with_value(fleet, nodes[copy.node], copy, key, db) for copy in copies]
     return DuplicateKey(slot, key, tuple(copies), db, doubt)
 

@@ -250,7 +250,9 @@ class Repairer:
         left = []
         for db, key in both:
             nodes = {route.source_id: route.source, route.target_id: route.target}
-            found = await compare(self._fleet, slot, key, nodes, db=db)
+            found = await compare(
+                self._fleet, slot, key, nodes, db=db, spare_room=not self._context.ignore_maxmemory
+            )
             if not await self._keep_only(route, db, key, self._survivor(route, found, keep, served)):
                 left.append((db, key))
         return left

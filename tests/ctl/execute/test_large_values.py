@@ -10,7 +10,7 @@ import pytest
 from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Cluster, Server
-from small_clusters import send
+from small_clusters import SETSLOT, send
 
 pytestmark = pytest.mark.extended
 
@@ -43,4 +43,24 @@ def test_a_reshard_estimates_a_value_above_the_room(ctl: Any, nodes: list[Server
     leave_room(target, 40)
     ctl("reshard", f"--slot={key_slot(b'a')}", "--to", target.address, "--addr", target.address, "--yes")
     assert b"cmdstat_dump" not in source.call("INFO", "commandstats")  # any other command would then evict
+    assert_moved(source, target)
+
+
+@pytest.mark.parametrize(("full", "remedy"), [(1, "source"), (1, "target"), (1, "policy"), (0, "room")])
+def test_a_repair_compares_no_value_above_the_room(
+    ctl: Any, nodes: list[Server], full: int, remedy: str
+) -> None:
+    target, source = nodes
+    send(target.port, f"{SETSLOT} IMPORTING {source.node_id}", "ASKING", LARGE)
+    send(source.port, f"{SETSLOT} MIGRATING {target.node_id}")
+    leave_room(nodes[full], 3)
+    fix = ["fix", "--addr", target.address, "--patience=0", "--yes"]
+    assert f"may make {nodes[full].address} evict" in ctl(*fix, status=1)
+    if remedy == "room":
+        leave_room(nodes[full], 60)
+    elif remedy == "policy":
+        send(source.port, "CONFIG SET maxmemory-policy volatile-lru")
+    else:
+        fix += ["--keep", remedy]
+    ctl(*fix)
     assert_moved(source, target)
