@@ -709,6 +709,7 @@ def test_writes_that_a_demoted_primary_discards_are_saved_and_undone(
         run(new, "REPLICAOF NO ONE", "INCRBY count 10", "SET later 1")
         run(old, "INCR count", "DEL deleted", "COPY count copied DB 1")
         running.catch_up(old)
+        wait_until(lambda: (1, b"copied") in target.data(), "the result of COPY has been fetched")
         with stalled(running):
             run(old, "COPY count unread" if is_recopying else "PING")
             old.nodes[0].call("REPLICAOF", *new.nodes[0].address)
