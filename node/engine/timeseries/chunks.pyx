@@ -27,6 +27,7 @@ cdef extern from * nogil:
 
 cdef enum:
     FIRST_CAPACITY = 32
+    SAMPLES_MAX = 1 << 16  # as in the largest plain chunk: decoding one must fit in the headroom of a full node
     PADDING_BYTES = 32  # more than one sample and one read, for a stream that has not been checked
     WORD_BITS_MAX = 56  # that one read has, wherever it starts
     ONES_MAX = 6
@@ -173,7 +174,7 @@ cdef inline bint _append(Chunk** chunk, Sample sample, const Tail* preferred) no
             return False
         memcpy(stream_of(chunk[0]) + chunk[0].bits // 8, &sample, sizeof(Sample))
         chunk[0].bits += SAMPLE_BITS
-    elif not _append_compressed(chunk, sample, preferred):
+    elif chunk[0].count >= SAMPLES_MAX or not _append_compressed(chunk, sample, preferred):
         return False
     chunk[0].tail.time, chunk[0].tail.value = sample.time, bits_of(sample.value)
     chunk[0].count += 1

@@ -91,7 +91,7 @@ def test_a_damaged_payload_is_refused_or_is_a_sound_series(client: Any, key: str
     assert taken > 20
 
 
-@pytest.mark.parametrize(("count", "chunks"), [(2, 1), (262_142, 1), (262_143, 2), (600_000, 3)])
+@pytest.mark.parametrize(("count", "chunks"), [(2, 1), (65_536, 1), (65_537, 2), (600_000, 10)])
 def test_a_large_compressed_chunk_is_loaded_in_parts(client: Any, count: int, chunks: int) -> None:
     def length(number: int) -> bytes:
         return b"\x80" + number.to_bytes(4, "big")
