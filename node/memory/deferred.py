@@ -169,7 +169,10 @@ class DeferredSurplus:
         `_WARM_BYTES`. Within those bounds the original's surplus stands, or every restart would shift it.
         """
         size_bytes = key_bytes - original.key_bytes
-        if 0 < (missing_bytes := original.surplus_bytes - size_bytes) <= min(size_bytes, _WARM_BYTES):
+        missing_bytes = original.surplus_bytes - size_bytes
+        if error_bytes and not original.surplus_bytes and size_bytes > _WARM_BYTES:
+            missing_bytes = _WARM_BYTES // 2  # the usual amount, since no earlier surplus shows it
+        if 0 < missing_bytes <= min(size_bytes, _WARM_BYTES):
             size_bytes += missing_bytes
             original = DataUsage(key_bytes - size_bytes, original.other_bytes + missing_bytes, size_bytes)
         self._original = original
