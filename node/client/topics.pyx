@@ -16,16 +16,41 @@ from node.base.atomics cimport poke_size, poke_uint32
 from node.base.parallel cimport assert_node_locked
 from node.engine.core.buffer cimport append, close, reserve
 from node.engine.core.memory cimport give_block, take_block
-from node.engine.core.records cimport STRING, free_record, key_of, new_record, value_of
+from node.engine.core.records cimport STRING, free_record, key_of, new_record, record_bytes, value_of
 from node.engine.core.table cimport close_table, find, following, hash_of, insert, open_table, record_at, take
 
 cdef enum:
     SEARCHED_MAX = 16  # interests at the start of a list
 
+cdef Py_ssize_t _size_bytes = 0
+
 
 cdef struct Pair:  # the key of an interest in the index
     const Topic* topic
     const Interests* own
+
+
+def topics_bytes():
+    """The memory of all topics and interests in the process, apart from the tables' spare capacity."""
+    return _size_bytes
+
+
+cdef inline void _count_bytes(size_t size, int sign) noexcept nogil:
+    global _size_bytes
+    _size_bytes += sign * <Py_ssize_t> size
+
+
+cdef char* _add_entry(Table* table, const char* name, size_t size, uint64_t hashed, const void* address) noexcept nogil:
+    cdef char* record = new_record(name, size, STRING, <const char*> &address, sizeof(address), 0, NULL)
+    insert(table, record, hashed)
+    _count_bytes(record_bytes(record) + sizeof(uint64_t), 1)
+    return record
+
+
+cdef void _drop_entry(Table* table, const char* name, size_t size, uint64_t hashed) noexcept nogil:
+    cdef char* record = take(table, name, size, hashed)
+    _count_bytes(record_bytes(record) + sizeof(uint64_t), -1)
+    free_record(record)
 
 
 cdef void open_topics(Topics* topics, bint counts_lengths) noexcept nogil:
@@ -61,6 +86,7 @@ cdef inline void _count_topic(const Topic* topic, int change) noexcept nogil:
     cdef uint32_t* alike = &topic.topics.filter[topic.hashed % FILTER_SIZE]
     poke_size(&topic.topics.count, topic.topics.count + change)
     poke_uint32(alike, alike[0] + change)
+    _count_bytes(sizeof(Topic) + topic.detail_size, change)
 
 
 cdef Topic* first_topic(const Topics* topics, const char* name, size_t size, uint64_t hashed) noexcept nogil:
@@ -80,7 +106,6 @@ cdef Topic* add_topic(Topics* topics, int db, const char* name, size_t size, con
     cdef uint64_t hashed = hash_of(name, size)
     cdef Topic* topic = first_topic(topics, name, size, hashed)
     cdef Topic* last = NULL
-    cdef char* record
     while topic != NULL:
         if topic.db == db and topic.detail_size == detail_size and memcmp(detail_of(topic), detail, detail_size) == 0:
             return topic
@@ -93,9 +118,7 @@ cdef Topic* add_topic(Topics* topics, int db, const char* name, size_t size, con
     if last != NULL:
         last.other, topic.name = topic, last.name
         return topic
-    record = new_record(name, size, STRING, <const char*> &topic, sizeof(topic), 0, NULL)
-    insert(&topics.table, record, hashed)
-    topic.name = key_of(record)
+    topic.name = key_of(_add_entry(&topics.table, name, size, hashed, topic))
     if topics.counts_lengths:
         _count_length(topics, size, 1)
     return topic
@@ -116,7 +139,7 @@ cdef void _free_if_unused(Topic* topic) noexcept nogil:
     elif topic.other != NULL:
         memcpy(value_of(record), &topic.other, sizeof(topic))
     else:
-        free_record(take(&topics.table, topic.name, topic.size, topic.hashed))
+        _drop_entry(&topics.table, topic.name, topic.size, topic.hashed)
         if topics.counts_lengths:
             _count_length(topics, topic.size, -1)
     _count_topic(topic, -1)
@@ -202,13 +225,13 @@ cdef Interest* add_interest(Topic* topic, Interests* own, void* holder) noexcept
     assert_node_locked()
     interest[0] = Interest(topic, holder, own, topic.interests.last, NULL, own.last, NULL, 0, is_indexed)
     if is_indexed:
-        record = new_record(<const char*> &pair, sizeof(pair), STRING, <const char*> &interest, sizeof(interest), 0, NULL)
-        insert(&topic.topics.index, record, _hash_of_pair(&pair))
+        _add_entry(&topic.topics.index, <const char*> &pair, sizeof(pair), _hash_of_pair(&pair), interest)
     (&topic.interests.first if interest.previous == NULL else &interest.previous.next)[0] = interest
     (&own.first if interest.previous_own == NULL else &interest.previous_own.next_own)[0] = interest
     topic.interests.last = own.last = interest
     topic.interests.count += 1
     own.count += 1
+    _count_bytes(sizeof(Interest), 1)
     return interest
 
 
@@ -218,13 +241,14 @@ cdef void drop_interest(Interest* interest) noexcept nogil:
     cdef Pair pair = Pair(topic, own)
     assert_node_locked()
     if interest.is_indexed:
-        free_record(take(&topic.topics.index, <const char*> &pair, sizeof(pair), _hash_of_pair(&pair)))
+        _drop_entry(&topic.topics.index, <const char*> &pair, sizeof(pair), _hash_of_pair(&pair))
     (&topic.interests.first if interest.previous == NULL else &interest.previous.next)[0] = interest.next
     (&topic.interests.last if interest.next == NULL else &interest.next.previous)[0] = interest.previous
     (&own.first if interest.previous_own == NULL else &interest.previous_own.next_own)[0] = interest.next_own
     (&own.last if interest.next_own == NULL else &interest.next_own.previous_own)[0] = interest.previous_own
     topic.interests.count -= 1
     own.count -= 1
+    _count_bytes(sizeof(Interest), -1)
     give_block(<char*> interest, sizeof(Interest))
     _free_if_unused(topic)
 

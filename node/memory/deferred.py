@@ -144,7 +144,7 @@ class DeferredEntries:
 class DataUsage(NamedTuple):
     """The memory that counts toward maxmemory, and the surplus that does not.
 
-    `other_bytes` is what a copy gets only later: search indexes, connections and the backlog.
+    `other_bytes` is what a copy gets only later: search indexes, clients' state and the backlog.
     """
 
     key_bytes: int

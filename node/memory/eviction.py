@@ -74,6 +74,7 @@ from node.engine.core import templates
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.engine.keyspace.repack import RepackWalk
+from node.memory.client_state import ClientState
 from node.memory.compression import Compression
 from node.memory.deferred import (
     USE_BYTES,
@@ -107,7 +108,6 @@ _BATCH_KEYS = 128
 _LIMIT_BYTES_MAX = 1 << 62  # maxmemory has 64 bits, but the alarm is a signed C integer
 _MARGIN_BYTES_MAX = 256 << 10
 _LOADER_BYTES = 256 << 10  # at most, of its buffers
-_CLIENT_BYTES = 1 << 10  # at least, of a connection
 _STEMS_GROWTH = 16  # at most, of index entries by their small objects
 _REPACK_GROWTH_BYTES_MIN = 2 << 20
 _NO_REPACKING = StateFlag.LOADING, StateFlag.ASYNC_LOADING, StateFlag.BUSY
@@ -152,11 +152,11 @@ class Eviction:
         migrations: Migrations | None,
         queries: QueryMemoryUsage,
         indexes: Indexes,
+        client_state: ClientState,
         apply_removed: Callable[[], None],
     ) -> None:
         self._config = context.config
         self._log = context.log
-        self._clients = context.clients
         self._stats = context.stats
         self._uses = DeferredUses(context.changes)
         self._entries = DeferredEntries(indexes, context.changes, self._data_bytes)
@@ -169,6 +169,7 @@ class Eviction:
         self._apply_removed = apply_removed
         self._queries = queries
         self._indexes = indexes
+        self._client_state = client_state
         self._is_purging = False
         self._timers = context.timers
         self._propagation = propagation
@@ -295,7 +296,7 @@ class Eviction:
     def data_usage(self) -> DataUsage:
         other_bytes = self._indexes.live_bytes() - self._vacant_bytes() - self._entries.size_bytes
         other_bytes += self._replication.backlog_reserve.counted_bytes()
-        other_bytes += _CLIENT_BYTES * len(self._clients.by_id)
+        other_bytes += self._client_state.size_bytes()
         stale_bytes = self._counted_dead_bytes() + self._indexes.dropped_bytes()
         used_bytes = self._watch.limited_bytes() - self.not_counted_bytes() - stale_bytes
         return self._surplus.usage(used_bytes - other_bytes, other_bytes, self._limit_bytes)

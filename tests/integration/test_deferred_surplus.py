@@ -163,8 +163,7 @@ def test_the_originals_backlog_and_connections_hide_no_surplus() -> None:
         client = connect(node)
 
         def use() -> None:
-            follow(replica, node)
-            wait_until(lambda: client.info()["connected_slaves"])
+            wait_until(lambda: client.info().get("slave0", {}).get("state") == "online")
             for _ in range(800):
                 connections.enter_context(connect(node)).ping()
                 client.set("hot", bytes(20_000))
@@ -172,6 +171,7 @@ def test_the_originals_backlog_and_connections_hide_no_surplus() -> None:
         client.config_set("zset-max-listpack-entries", 128)
         for _ in range(1500):
             client.zadd(next(NAMES), {number: number for number in range(100)})
+        follow(replica, node)
         use()
         fill(client, 0.95)
         for _ in range(2):
@@ -180,6 +180,35 @@ def test_the_originals_backlog_and_connections_hide_no_surplus() -> None:
         connections.close()
         use()
         assert_has_the_originals_room(client)
+
+
+def leave_state(client: redis.Redis, state: str) -> None:
+    """Takes about a fifth of the limit."""
+    if state == "tracked keys":
+        client.client_tracking_on()
+        client.mget([f"{number:0100}" for number in range(32_000)])
+    elif state == "scripts":
+        for number in range(2000):
+            client.script_load(f"return {number} --" + 1500 * "x")
+    else:
+        client.execute_command(state, *(f"{number:0200}" for number in range(10_000)))
+
+
+@pytest.mark.parametrize("state", ["tracked keys", "scripts", "SUBSCRIBE", "WATCH"])
+def test_the_state_of_the_originals_clients_hides_no_surplus(state: str) -> None:
+    with Node(config=CONFIG | {"zset-max-listpack-entries": 0}) as node:
+        client = connect(node)
+        client.config_set("zset-max-listpack-entries", 128)
+        for _ in range(1500):
+            client.zadd(next(NAMES), {number: number for number in range(100)})
+        with connect(node) as other:
+            leave_state(other, state)
+            fill(client, 0.95)
+            client.save()
+            node.restart()
+        with connect(node) as other:
+            leave_state(other, state)
+            assert_has_the_originals_room(client)
 
 
 def test_the_keys_of_a_writable_replica_are_no_surplus() -> None:

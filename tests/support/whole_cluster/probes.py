@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from hashlib import sha1
 
 from ctl.snapshot import parse_info
+from gossip.slots import key_slot
 from waiting import wait_until
 from whole_cluster.connection import Connection, Request, parsed
 from whole_cluster.deployment import MAXMEMORY_BYTES, Deployment
@@ -44,6 +45,17 @@ class Single:
         self._stack.callback(self.administer, "CONFIG", "SET", *self.administer("CONFIG", "GET", name)[0])
         self.administer("CONFIG", "SET", name, value)
 
+    def key_of_first_shard(self) -> bytes:
+        """That of the replica which the next methods concern."""
+        slots = self._deployment.shard(0).slots
+        return next(key for key in self.keys if key_slot(key) in slots)
+
+    def configure_replica(self, name: str, value: str | int) -> None:
+        """Call after `configure`, which restores the directive."""
+
+    def wait_for_replica(self, condition: Callable[[Mapping[str, str]], bool]) -> None:
+        """The condition is given a replica's INFO."""
+
     def fail_over(self, *, restart: bool = False) -> None:
         """Promotes a replica, after a restart if asked."""
 
@@ -60,6 +72,14 @@ class Proxied(Single):
 
     def administer(self, *request: str | bytes | int) -> list:
         return [self._deployment.call(server, *request) for server in self._deployment.servers.values()]
+
+    def configure_replica(self, name: str, value: str | int) -> None:
+        for replica in self._deployment.shard(0).replicas[:1]:
+            self._deployment.call(replica, "CONFIG", "SET", name, value)
+
+    def wait_for_replica(self, condition: Callable[[Mapping[str, str]], bool]) -> None:
+        if replicas := self._deployment.shard(0).replicas:
+            wait_until(lambda: condition(parse_info(self._deployment.call(replicas[0], "INFO").decode())))
 
     def fail_over(self, *, restart: bool = False) -> None:
         for replica in self._deployment.shard(0).replicas[:1]:
@@ -279,6 +299,30 @@ def queue_beside_a_full_cache(server: Single):
     server.fail_over()
     overfill()
     assert queue.call("LLEN", "jobs") == 100
+
+
+@probe
+def larger_copy_takes_over(server: Single):
+    """A replica that needs more than the limit for its primary's keys evicts none when it is promoted."""
+    server.configure("maxmemory", MAXMEMORY_BYTES // 4)
+    server.configure("maxmemory-policy", "allkeys-lru")
+    server.configure("zset-max-listpack-entries", 128)
+    server.configure_replica("zset-max-listpack-entries", 0)
+    tag = server.key_of_first_shard()
+    client = server.connect(("ZADD", tag, *(word for number in range(100) for word in (number, number))))
+    keys = [b"{%b}%d" % (tag, at) for at in range(8000)]
+    client.exchange(*(("COPY", tag, key) for key in keys))
+    server.wait_for_replica(lambda info: _is_excused(info, len(keys) + 1))
+    server.fail_over()
+    client.call("SET", tag, os.urandom(100_000))
+    assert client.call("EXISTS", *keys) == len(keys)
+
+
+def _is_excused(info: Mapping[str, str], keys: int) -> bool:
+    """Whether a node with so many keys has a surplus, and room for writes."""
+    over_bytes = int(info["used_memory"]) - int(info["maxmemory"])
+    has_room = over_bytes + (1 << 20) < int(info["mem_not_counted_for_evict"])
+    return info.get("db0", "").startswith(f"keys={keys},") and has_room and "mem_copy_deferred" in info
 
 
 @probe
