@@ -47,6 +47,7 @@ from ctl.execute.local.node_files import (
     save_data,
     settings_files,
     translate,
+    working_directory,
 )
 from ctl.execute.local.old_files import protect_replicas
 from ctl.execute.local.save_state import save_state
@@ -277,7 +278,8 @@ class _NodeUpgrade:
 
     def _files(self) -> DataFiles:
         cluster, node = self._local()
-        return DataFiles(cluster.node_directory(node), data_files(read_directives(cluster.conf_path(node))))
+        directives = read_directives(cluster.conf_path(node))
+        return DataFiles(working_directory(cluster.node_directory(node), directives), data_files(directives))
 
     def _note(self, event: Event) -> None:
         if isinstance(event, Note):

@@ -24,7 +24,14 @@ from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.membership import next_port
 from ctl.execute.local.node_conf import Directive, render
-from ctl.execute.local.node_files import copy_data, data_files, read_directives, translate, users_file
+from ctl.execute.local.node_files import (
+    copy_data,
+    data_files,
+    data_paths,
+    read_directives,
+    translate,
+    users_file,
+)
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import save_state
 from ctl.execute.rdb import READ_BYTES, Cutter, Entry
@@ -133,7 +140,7 @@ async def _start(
         )
     elif part.giver is not None:
         if part.reads_own:
-            where, names = cluster.node_directory(part.node), data_files(part.settings)
+            where, names = data_paths(cluster.conf_path(part.node))[0].parent, data_files(part.settings)
             await copy_data(context.fleet, cluster.address(part.node), where, home, names)
         else:
             snapshot = home / data_files(part.settings)[0]

@@ -10,7 +10,7 @@ import os
 import re
 import secrets
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,13 +18,21 @@ from pathlib import Path
 from ctl.errors import CtlError, UsageError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
-from ctl.execute.local.includes import effective_directives
-from ctl.execute.local.node_conf import Directive, relocated, unquoted
-from ctl.execute.local.node_files import data_files, parse_directives, users_file
+from ctl.execute.local.node_conf import Directive, quoted, relocated
+from ctl.execute.local.node_files import (
+    NODES_CONF,
+    data_files,
+    included_text,
+    nodes_file,
+    parse_directives,
+    read_directives,
+    users_file,
+    working_directory,
+)
 from ctl.execute.local.proxy_port import ports_for_copy
+from ctl.plan import proxy
 from ctl.plan.new_ids import new_id, own_id, renew
 
-NODES_CONF = "nodes.conf"
 ADOPTED_USERS = "adopted.acl"
 SUFFIX = ".adopted"
 COPY_FILES = "Copy its files: cp -RL."
@@ -65,23 +73,50 @@ def adopt_local(
     pairs = list(zip(cluster.nodes, nodes, strict=True))
     _check_directories(cluster, made)
     proxy_ports = ports_for_copy(cluster, host, ports)
-    files = {node: cluster.node_directory(node) / NODES_CONF for node in cluster.nodes}
+    for node in filter(cluster.has_files, cluster.nodes):
+        _require_own_dir(cluster, node)
+        _require_own_aof(cluster, node)
+    files = {node: _own_nodes_file(cluster, node) for node in cluster.nodes}
     with _held(files.values()) as texts:
         ids = {node: own_id(texts[file]) for node, file in files.items()}
         addresses = {ids[old]: made.address(new) for old, new in pairs}
         written = [(file, renew(text, name, addresses)) for file, text in texts.items()]
         for old, new in pairs:
-            _require_own_dir(cluster, old)
-            _require_own_aof(cluster, old)
             conf = cluster.conf_path(old)
             home = made.node_directory(new)
             text = relocated(_read(conf), cluster.address(old), made.address(new), home, proxy_ports)
+            text += _overrides(cluster, old, home, proxy_ports)
             written.append((conf, _with_own_users(cluster, old, text)))
         _replace_all(written)
         _rename(cluster, made)
     shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)  # they belong to the original
     local.save(made)
     return made, [AdoptedNode(str(made.address(new)), new_id(ids[old], name), ids[old]) for old, new in pairs]
+
+
+def _own_nodes_file(cluster: LocalCluster, node: LocalNode) -> Path:
+    """The copy's cluster-config-file, before the directories are renamed. Raises CtlError."""
+    home = cluster.node_directory(node)
+    if not cluster.has_files(node):
+        return home / NODES_CONF
+    path = nodes_file(home, _directives(cluster, node))
+    if _is_shared(cluster, node, nodes_file) or not path.exists():
+        return home / path.name
+    return path
+
+
+def _overrides(cluster: LocalCluster, node: LocalNode, new_home: Path, proxy_ports: Mapping[int, int]) -> str:
+    """Last lines for the copy's node.conf. Included files stay as they are: the original may use them too."""
+    home, directives = cluster.node_directory(node), _directives(cluster, node)
+    effective, included = dict(directives), dict(parse_directives(included_text(cluster.conf_path(node))))
+    lines = [
+        f"{name} {proxy_ports[int(port)]}\n"
+        for name in (proxy.PORT, proxy.TLS_PORT)
+        if name in included and (port := effective.get(name, "")).isdecimal() and int(port) in proxy_ports
+    ]
+    if (own := _own_nodes_file(cluster, node)) != nodes_file(home, directives):
+        lines.append(f"cluster-config-file {quoted(str(new_home / own.name))}\n")
+    return "".join(lines)
 
 
 def _with_own_users(cluster: LocalCluster, node: LocalNode, text: str) -> str:
@@ -101,8 +136,8 @@ def _with_own_users(cluster: LocalCluster, node: LocalNode, text: str) -> str:
 
 def _directives(cluster: LocalCluster, node: LocalNode) -> list[Directive]:
     """The copy's effective directives, with its paths before the directories are renamed. Raises CtlError."""
-    home, address = cluster.node_directory(node), cluster.address(node)
-    return effective_directives(relocated(_read(cluster.conf_path(node)), address, address, home, {}), home)
+    conf, address = cluster.conf_path(node), cluster.address(node)
+    return read_directives(conf, relocated(_read(conf), address, address, conf.parent, {}))
 
 
 def without_data(cluster: LocalCluster) -> list[LocalNode]:
@@ -183,33 +218,37 @@ def _check_directories(old: LocalCluster, new: LocalCluster) -> None:
             raise CtlError(f"{home} already exists and belongs to no node", "Give another --base-port.")
 
 
-def _require_own_dir(cluster: LocalCluster, node: LocalNode) -> None:
-    """Raises CtlError if a later `dir` leads out of the copy, unless the original is known to use another."""
-    if cluster.copied_from is None:
-        return
-    home, conf = cluster.node_directory(node), cluster.conf_path(node)
-    used = _working_directory(home, _directives(cluster, node))
-    if used == home.resolve() or used.is_relative_to(cluster.directory.resolve()):
-        return
+def _is_shared(
+    cluster: LocalCluster, node: LocalNode, path_of: Callable[[Path, Sequence[Directive]], Path]
+) -> bool:
+    """Whether this path leads out of the copy, unless the original is known to use another."""
+    home = cluster.node_directory(node)
+    used = path_of(home, _directives(cluster, node)).resolve()
+    if not cluster.copied_from or any(
+        used.is_relative_to(own.resolve()) for own in (home, cluster.directory)
+    ):
+        return False
     origin = cluster.copied_from / home.name
     with suppress(CtlError):
-        if used != _working_directory(origin, effective_directives(_read(origin / conf.name), origin)):
-            return
-    raise CtlError(
-        f"{used} is shared with the original",
-        f"Copy its files to {home}, and remove that `dir` from {conf}.",
-    )
+        theirs = path_of(origin, read_directives(origin / cluster.conf_path(node).name))
+        return used == theirs.resolve()
+    return True
 
 
-def _working_directory(home: Path, directives: Sequence[Directive]) -> Path:
-    return home.joinpath(*(unquoted(value) for name, value in directives if name == "dir")).resolve()
+def _require_own_dir(cluster: LocalCluster, node: LocalNode) -> None:
+    if _is_shared(cluster, node, working_directory):
+        home = cluster.node_directory(node)
+        raise CtlError(
+            f"{working_directory(home, _directives(cluster, node)).resolve()} is shared with the original",
+            f"Copy its files to {home}, and remove that `dir` from {cluster.conf_path(node)}.",
+        )
 
 
 def _require_own_aof(cluster: LocalCluster, node: LocalNode) -> None:
     """A node appends through a symbolic or hard link, whereas a new snapshot replaces it. Raises CtlError."""
     if cluster.copied_from is None:
         return
-    _, *names = data_files(parse_directives(_read(cluster.conf_path(node))))
+    _, *names = data_files(_directives(cluster, node))
     for aof in (cluster.node_directory(node) / name for name in names):
         for path in (aof, *aof.glob("*")):
             with suppress(OSError):  # one of the two is missing

@@ -44,7 +44,7 @@ from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.local.baseline import record_start
 from ctl.execute.local.includes import record_included
 from ctl.execute.local.node_conf import ZONE, Directive, directory_of, render, shifted
-from ctl.execute.local.node_files import remove_tree
+from ctl.execute.local.node_files import NODES_CONF, nodes_file, read_directives, remove_tree
 from ctl.execute.local.prefork import OWN_SERVER, begun
 from ctl.execute.local.processes import Process, is_running, spawn, spawn_forks, terminate
 from ctl.execute.tls import TlsOptions
@@ -137,6 +137,15 @@ class LocalCluster:
 
     def conf_path(self, node: LocalNode) -> Path:
         return self.node_directory(node) / ("sentinel.conf" if node.is_sentinel else "node.conf")
+
+    def nodes_path(self, node: LocalNode) -> Path:
+        """The node's cluster-config-file. The directives of a copied or moved node name its former place."""
+        home = self.node_directory(node)
+        with suppress(CtlError, OSError):
+            path = nodes_file(home, read_directives(self.conf_path(node)))
+            if not self.copied_from and path.exists():
+                return path
+        return home / NODES_CONF
 
     def has_files(self, node: LocalNode) -> bool:
         """Whether the node can be started: its directory may have been removed."""
@@ -235,7 +244,7 @@ class LocalCluster:
 
     def _identity(self, node: LocalNode) -> Identity:
         try:
-            lines = (self.node_directory(node) / "nodes.conf").read_text(errors="replace").splitlines()
+            lines = self.nodes_path(node).read_text(errors="replace").splitlines()
         except OSError:
             lines = []
         node_id, _, rest = next((line for line in lines if "myself" in line), "").partition(" ")

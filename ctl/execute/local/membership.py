@@ -10,7 +10,15 @@ from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_conf import ZONE, Directive, quoted, render, shifted
-from ctl.execute.local.node_files import read_directives, remove_tree, users_file
+from ctl.execute.local.node_files import (
+    included_text,
+    parse_directives,
+    read_directives,
+    read_text,
+    remove_tree,
+    users_file,
+    working_directory,
+)
 from ctl.execute.local.ports import CLUSTER, SENTINELS, SERVERS, taken
 from ctl.plan.passwords import NODES
 
@@ -76,9 +84,11 @@ def pattern(cluster: LocalCluster) -> LocalNode:
 
 def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Iterator[Directive]:
     """The template's directives, except node-specific ones and the users in `without`. Raises CtlError."""
-    node = pattern(cluster)
-    home, directives = cluster.node_directory(node), read_directives(cluster.conf_path(node))
-    users = users_file(home, directives)
+    conf = cluster.conf_path(pattern(cluster))
+    directives = read_directives(conf)
+    home, users = working_directory(conf.parent, directives), users_file(conf.parent, directives)
+    if "dir" not in dict(parse_directives(included_text(conf))):  # else an include would share its data
+        directives = parse_directives(read_text(conf))
     for name, value in directives:
         if name == "aclfile" and users is not None and users.is_relative_to(home):
             yield name, quoted(str(users.relative_to(home)))
@@ -88,9 +98,9 @@ def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Ite
 
 def copy_users(cluster: LocalCluster, home: Path, without: Sequence[str]) -> None:
     """Gives a new node a copy of the template's ACL file, if that has its own. Raises CtlError."""
-    node = pattern(cluster)
-    theirs = cluster.node_directory(node)
-    path = users_file(theirs, read_directives(cluster.conf_path(node)))
+    conf = cluster.conf_path(pattern(cluster))
+    directives = read_directives(conf)
+    theirs, path = working_directory(conf.parent, directives), users_file(conf.parent, directives)
     if path is None or not path.is_relative_to(theirs):
         return
     try:

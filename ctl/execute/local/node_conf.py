@@ -241,7 +241,7 @@ _DIRECTORY = re.compile(r"""^dir (["']?/.*)$""", re.MULTILINE)
 
 
 def directory_of(text: str) -> Path | None:
-    """The `dir` of a redis.conf; it is absolute in the files that ctl writes."""
+    """The directory that ctl wrote a redis.conf for: its first `dir`. A later one may override it."""
     found = _DIRECTORY.search(text)
     return Path(unquoted(found[1])) if found else None
 

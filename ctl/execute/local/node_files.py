@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import errno
+import glob
 import os
 import re
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
@@ -16,12 +17,13 @@ import trio
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import refused
-from ctl.execute.local.node_conf import Directive, directory_of, unquoted
+from ctl.execute.local.node_conf import Directive, unquoted
 from ctl.plan.users import understood
 from ctl.snapshot import Address
 from node.base.text_files import TextError, decoded
 from node.resp.client import LinkError, ReplyError
 
+NODES_CONF = "nodes.conf"
 ASIDE = "set-aside"
 COPIES_MAX = 5
 REMOVALS_MAX = 5
@@ -44,21 +46,60 @@ def remove_tree(directory: Path) -> None:
                 raise
 
 
-def read_directives(path: Path) -> list[Directive]:
-    """The directives of a node.conf, in order. Raises CtlError."""
-    return parse_directives(read_text(path))
+def read_directives(conf: Path, text: str | None = None) -> list[Directive]:
+    """A node's directives in the order that it reads them, so the last one wins. Each `include` is replaced
+    by those of its files. `text` stands in for the file's own. Raises CtlError.
+    """
+    return [each for each in _walk(conf, text) if not isinstance(each, Path)]
+
+
+def included_text(conf: Path) -> str:
+    """The text of all files that a node.conf includes, directly or not. Raises CtlError."""
+    return "\n".join(read_text(each) for each in _walk(conf, None) if isinstance(each, Path))
+
+
+def _walk(conf: Path, text: str | None) -> Iterator[Directive | Path]:
+    """Yields the directives, and each included file before its own. Paths are relative to the latest `dir`."""
+    home, seen = conf.parent, {conf.resolve()}
+
+    def expanded(text: str) -> Iterator[Directive | Path]:
+        nonlocal home
+        for name, value in parse_directives(text):
+            if name == "dir":
+                home /= unquoted(value)
+            if name != "include":
+                yield name, value
+                continue
+            for path in [(home / n).resolve() for n in sorted(glob.glob(unquoted(value), root_dir=home))]:
+                if path not in seen:
+                    seen.add(path)
+                    yield path
+                    yield from expanded(read_text(path))
+
+    return expanded(read_text(conf) if text is None else text)
 
 
 def parse_directives(text: str) -> list[Directive]:
-    lines = [line.strip() for line in text.splitlines()]
-    pairs = [line.partition(" ") for line in lines if line and not line.startswith("#")]
-    return [(name.lower(), value.strip()) for name, _, value in pairs]
+    lines = [line.strip().split(None, 1) for line in text.splitlines()]
+    return [(line[0].lower(), "".join(line[1:])) for line in lines if line and not line[0].startswith("#")]
+
+
+def working_directory(home: Path, directives: Sequence[Directive]) -> Path:
+    """The directory with the node's data. `home` is the one with its node.conf."""
+    return home.joinpath(*(unquoted(value) for name, value in directives if name == "dir"))
+
+
+def nodes_file(home: Path, directives: Sequence[Directive]) -> Path:
+    name = unquoted(dict(directives).get("cluster-config-file", NODES_CONF))
+    return working_directory(home, directives) / name
 
 
 def users_file(home: Path, directives: Sequence[Directive]) -> Path | None:
     """Where the node keeps its users; None where they are in its node.conf."""
     name = unquoted(dict(directives).get("aclfile", ""))
-    return home / name if name else None
+    used = working_directory(home, directives)
+    is_home = used.name == home.name  # the `dir` of a moved or copied node names its former place
+    return (home if is_home and (home / name).exists() else used) / name if name else None
 
 
 def settings_files(conf: Path) -> list[Path]:
@@ -132,8 +173,8 @@ def require_loaded(conf: Path, written: str, subject: str) -> None:
 
 def data_paths(conf: Path) -> list[Path]:
     """The paths of the `data_files` of the node with this node.conf. Raises CtlError."""
-    home = directory_of(read_text(conf)) or conf.parent
-    return [home / name for name in data_files(read_directives(conf))]
+    directives = read_directives(conf)
+    return [working_directory(conf.parent, directives) / name for name in data_files(directives)]
 
 
 def loaded_path(conf: Path) -> tuple[str, Path]:

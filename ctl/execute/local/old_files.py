@@ -400,7 +400,7 @@ def _replicas_of(cluster: LocalCluster, node: LocalNode, primary_id: str) -> lis
 
 def _members(cluster: LocalCluster, node: LocalNode) -> str:
     with suppress(OSError):
-        return (cluster.node_directory(node) / "nodes.conf").read_text(errors="replace")
+        return cluster.nodes_path(node).read_text(errors="replace")
     return ""
 
 

@@ -17,7 +17,7 @@ def retired_ports(cluster: LocalCluster, members: Collection[str] = ()) -> set[i
     confs: dict[int, NodesConf] = {}
     for node in cluster.nodes if stopped else ():
         with suppress(OSError, NodesConfError):  # a node that cannot read its file serves nothing from it
-            data = (cluster.node_directory(node) / "nodes.conf").read_bytes()
+            data = cluster.nodes_path(node).read_bytes()
             if b"vars shoal-voters" in data or (members and node.port in stopped):
                 confs[node.port] = parse(data)
     return {

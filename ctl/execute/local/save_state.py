@@ -25,10 +25,10 @@ from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.local.baseline import Baseline, read_baseline, write_baseline
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.first_aof import loaded_aof
-from ctl.execute.local.includes import copy_included_edits, included_text
+from ctl.execute.local.includes import copy_included_edits
 from ctl.execute.local.log_files import tail
 from ctl.execute.local.node_conf import differing, lines_by_name, reconciled, without_usual_user
-from ctl.execute.local.node_files import put, read_text, saved_watch, settings_files
+from ctl.execute.local.node_files import included_text, put, read_text, saved_watch, settings_files
 from ctl.execute.users import save, users_of
 from ctl.inspection import parse_config
 from ctl.plan.log_lines import parse_line

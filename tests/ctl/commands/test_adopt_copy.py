@@ -11,7 +11,9 @@ import pytest
 from redis.cluster import RedisCluster
 
 from ctl.execute.local import cluster as local
+from ctl.plan.proxy import PORT
 from shoal.testing.forks import Fork
+from small_clusters import send
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -173,3 +175,24 @@ def test_a_copy_shares_no_files_through_added_directives(
     ctl("call", "ACL", "DELUSER", "bob")
     ctl("call", "ACL", "SAVE")
     assert "user bob " in users.read_text()
+
+
+@pytest.mark.parametrize("path_is", ["relative", "absolute"])
+def test_a_copy_overrides_an_included_proxy_port_and_nodes_file(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, path_is: str
+) -> None:
+    port, source = free_run(4), type(ctl)(tmp_path / "source")
+    source("create", "--nodes=1", "--replicas=0", f"--base-port={port}")
+    source("stop")
+    home = source.directory / str(port)
+    members = (home / "nodes.conf").rename(home / "members.conf")
+    before, name = members.read_text(), members if path_is == "absolute" else members.name
+    (common := tmp_path / "common.conf").write_text(f"{PORT} {port + 2}\ncluster-config-file {name}\n")
+    with (home / "node.conf").open("a") as conf:
+        conf.write(f"include {common}\n")
+    shutil.copytree(source.directory, ctl.directory)
+    ctl("adopt-copy", f"--base-port={port + 1}", "--yes")
+    ctl("start")
+    assert send(port + 1, "CLUSTER MYID") not in before
+    assert str(port + 3) in ctl("call", "CONFIG", "GET", PORT)
+    assert members.read_text() == before

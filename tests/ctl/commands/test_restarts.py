@@ -290,3 +290,22 @@ def test_only_a_first_aof_delays_a_stop(ctl: Any, create: Create, server: str) -
     assert "is still writing its AOF" in ctl("stop", "--timeout=0.1", status=1)
     assert not any(node.is_stopped for node in ctl.cluster.nodes)
     send(port, "CONFIG SET appendonly no")
+
+
+def test_a_start_guards_the_files_in_an_included_dir(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 1)
+    ctl("stop")
+    home, disk = ctl.directory / str(port + 1), tmp_path / "disk"
+    disk.mkdir()
+    for name in ("dump.rdb", "nodes.conf"):
+        (home / name).rename(disk / name)
+    (home / "disk.conf").write_text(f"dir\t{disk}\n")
+    with (home / "node.conf").open("a") as conf:
+        conf.write("include disk.conf\n")
+    ctl("start")
+    send(port, "SAVE", "SET b later", "WAIT 1 0")
+    send(port + 1, "SAVE")
+    end(ctl, 1)
+    end(ctl, 0)
+    ctl("start")
+    assert any(b"later" in kept.read_bytes() for kept in disk.glob("kept-*"))
