@@ -59,7 +59,7 @@ def included_text(conf: Path) -> str:
 
 
 def _walk(conf: Path, text: str | None) -> Iterator[Directive | Path]:
-    """Yields the directives, and each included file before its own. Paths are relative to the latest `dir`."""
+    """Yields the directives, and each included file before its own. Paths start at the latest `dir`."""
     home, seen = conf.parent, {conf.resolve()}
 
     def expanded(text: str) -> Iterator[Directive | Path]:

@@ -17,6 +17,8 @@ its data is kept.
 
 An unattended start must end an outage. So it keeps a Shoal replica's data instead of refusing, and goes on
 if a copy cannot be made.
+
+A removal has one rule: the node's data is kept unless a running primary is known to contain it.
 """
 
 from __future__ import annotations
@@ -25,9 +27,8 @@ import math
 import re
 import shutil
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -106,15 +107,12 @@ async def protect_replicas(
     undecided = await require_current_files(cluster, nodes, fleet, unattended=unattended)
     overtaken = [node for node in nodes if await _is_overtaken(cluster, node, nodes, fleet)]
     for replica in {node.port: node for node in (*undecided, *demoted, *overtaken)}.values():
-        path = loaded_path(conf := cluster.conf_path(replica))[1]
+        conf = cluster.conf_path(replica)
         try:
-            if (await info_of(cluster, replica, fleet)).get("loading") == "0":
-                await save_data(fleet, cluster.address(replica))
-                path = data_paths(conf)[0]
-            kept = keep_copy(path)
+            kept = keep_copy(await _saved_path(cluster, replica, fleet))
         except CtlError as error:
             if unattended:
-                on_event(Note(f"The {_doubt(replica)}, and {error.text}."))
+                on_event(_failure_note(replica, error))
                 continue
             hint = f"Promote it. To give up its keys, delete {loaded_path(conf)[1]} while it is stopped."
             raise CtlError(f"{_doubt(replica)}, and {error.text}", hint) from error
@@ -142,9 +140,8 @@ async def _is_overtaken(
         others = []
     promoted = [n for n in others if cluster.has_files(n) and not await _primary_name(cluster, n, fleet)]
     for other in promoted or _later_owners(cluster, node):
-        own, new = await _data(cluster, node, fleet), await _data(cluster, other, fleet)
-        if math.isinf(own.offset) and (final := final_position(cluster, node)):
-            own = own._replace(history=((final["master_replid"], int(final["master_repl_offset"])),))
+        own = await _data(cluster, node, fleet) if node.running else _final_file_data(cluster, node)
+        new = await _data(cluster, other, fleet)
         if (own.history or (math.isinf(own.offset) and not node.running)) and not new.contains(own):
             return await _is_protected(cluster, node, new, fleet, will_run=True)
     return False
@@ -218,63 +215,94 @@ def _keep_ignored_snapshot(conf: Path, on_event: OnEvent) -> None:
 async def require_spare_files(
     cluster: LocalCluster, address: Address | None, fleet: Fleet, on_event: OnEvent | None = None
 ) -> None:
-    """Raises CtlError if the node to delete is a crashed replica that is ahead of its primary. If that is not
-    known, its data is kept in the primary's directory. A mere check has no `on_event`, and keeps nothing.
+    """Prepares the deletion of a node. Its kept copies go to the cluster's directory, and so does its data
+    unless that `_is_spare`. A mere check has no `on_event`, and keeps nothing.
 
-    The copies that were kept in the node's own directory go to the cluster's. So does the data of a crashed
-    or hanging node that a failover has overtaken.
+    Raises CtlError if it is a crashed replica that is ahead of its primary, or if a copy cannot be made.
     """
     cluster = load(cluster.directory) or cluster
     for node in (n for n in cluster.nodes if cluster.address(n) == address and cluster.has_files(n)):
-        is_given_up = not node.running and (node.is_stopped or final_position(cluster, node))
-        primary = None
-        if not (node.running or is_given_up):
-            primary = (await require_current_files(cluster, [node], fleet)).get(node)
+        if not (node.running or node.is_stopped or final_position(cluster, node)):
+            await require_current_files(cluster, [node], fleet)
         if on_event is None:
             continue
-        is_doubtful = not (primary or is_given_up or await info_of(cluster, node, fleet))
-        if is_doubtful:
-            primary = await _changed_primary(cluster, node, fleet)
-        if primary:
-            kept = keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.node_directory(primary))
-            on_event(_kept_note(node, kept))
         move_kept_copies(cluster, node, on_event)
-        ended = replace(node, process=None)  # a hanging node is judged by its files too
-        if is_doubtful and not primary and await _is_overtaken(cluster, ended, (), fleet):
-            on_event(_kept_note(node, keep_copy(loaded_path(cluster.conf_path(node))[1], cluster.directory)))
+        if await _is_spare(cluster, node, fleet):
+            continue
+        path = loaded_path(cluster.conf_path(node))[1]
+        try:
+            path = await _saved_path(cluster, node, fleet)
+        except CtlError as error:  # a broken disk may be the reason for the removal
+            on_event(_failure_note(node, error))
+        if path.exists():
+            is_deleted = path.parent.resolve().is_relative_to(cluster.directory.resolve() / str(node.port))
+            on_event(_kept_note(node, keep_copy(path, cluster.directory) if is_deleted else path))
+
+
+def keep_overridden(cluster: LocalCluster, silent: Collection[str], on_event: OnEvent) -> None:
+    """Keeps the files of the durable nodes with these IDs, which a forced failover is about to pass over.
+
+    Their start cannot tell that from an election, which loses nothing. A failed copy prolongs no outage.
+    """
+    for node in (n for n in cluster.nodes if cluster.has_files(n) and cluster.node_id(n) in silent):
+        try:
+            if _file_data(cluster, node).keys != 0:
+                on_event(_kept_note(node, keep_copy(loaded_path(cluster.conf_path(node))[1])))
+        except CtlError as error:
+            on_event(_failure_note(node, error))
+
+
+async def _is_spare(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> bool:
+    """Whether the node has no keys, or a running primary is known to have all its writes."""
+    info = await info_of(cluster, node, fleet)
+    is_drained = info.get("role") == "master" and not cluster.watched  # its keys move out before it leaves
+    if is_drained or info.get("master_link_status") == "up":
+        return True
+    own = _live_data(info) if info.get("loading") == "0" else _final_file_data(cluster, node)
+    followed, proofs = await _primary_name(cluster, node, fleet), [own.keys == 0]
+
+    async def ask(other: LocalNode) -> None:
+        theirs = await info_of(cluster, other, fleet)
+        if (theirs.get("role"), theirs.get("loading")) != ("master", "0"):
+            return
+        # An AOF has no position, but all its writes came from a primary that has had that role throughout.
+        is_unchanged = time.time() - int(theirs["uptime_in_seconds"]) + 1 < own.at_s
+        is_origin = followed == _name(cluster, other) and theirs["second_repl_offset"] == "-1"
+        proofs.append(_live_data(theirs).contains(own) if own.history else is_origin and is_unchanged)
+
+    await concurrently(partial(ask, other) for other in cluster.servers if other != node)
+    return any(proofs)
+
+
+async def _saved_path(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> Path:
+    """The file or folder with the node's data. A node that answers saves it first. Raises CtlError."""
+    if (await info_of(cluster, node, fleet)).get("loading") != "0":
+        return loaded_path(cluster.conf_path(node))[1]
+    await save_data(fleet, cluster.address(node))
+    return data_paths(cluster.conf_path(node))[0]
 
 
 def move_kept_copies(cluster: LocalCluster, node: LocalNode, on_event: OnEvent) -> None:
     """Moves them from a node's directory, which is about to be deleted, to the cluster's. Raises CtlError."""
-    for kept in sorted(cluster.node_directory(node).glob("kept-*")):
+    for kept in sorted(cluster.node_directory(node).rglob("kept-*")):
         try:
             on_event(Note(f"The copy {kept} is now {shutil.move(kept, cluster.directory)}."))
         except OSError as error:
             raise CtlError(f"cannot move {kept} out of its node's directory: {error}") from error
 
 
-async def _changed_primary(cluster: LocalCluster, replica: LocalNode, fleet: Fleet) -> LocalNode | None:
-    """Its primary, if that has started since the replica last wrote its file, and may lack some of it.
-
-    With sentinels, a promotion counts too: the file of a former primary may still name its predecessor.
-    """
-    name, own = await _primary_name(cluster, replica, fleet), _file_data(cluster, replica)
-    for primary in cluster.servers if name else ():
-        if name == (str(primary.port) if cluster.watched else cluster.node_id(primary)):
-            info = await info_of(cluster, primary, fleet)
-            has_restarted = time.time() - int(info.get("uptime_in_seconds", 0)) + 1 >= own.at_s
-            is_promoted = cluster.watched and info.get("second_repl_offset", "-1") != "-1"
-            if (has_restarted or is_promoted) and not (await _data(cluster, primary, fleet)).contains(own):
-                return primary
-    return None
+def _doubt(node: LocalNode) -> str:
+    return f"node {node.port} may have writes that the current primary lacks"
 
 
-def _doubt(replica: LocalNode) -> str:
-    return f"replica {replica.port} may have writes that its primary lacks"
+def _failure_note(node: LocalNode, error: CtlError) -> Note:
+    return Note(f"{_doubt(node).capitalize()}, and {error.text}.")
 
 
-def _kept_note(replica: LocalNode, kept: Path) -> Note:
-    return Note(f"The {_doubt(replica)}. Its data is kept as {kept}; delete that if nothing is missing.")
+def _kept_note(node: LocalNode, kept: Path) -> Note:
+    return Note(
+        f"{_doubt(node).capitalize()}. Its data is kept as {kept}; delete that if nothing is missing."
+    )
 
 
 async def require_current_files(
@@ -285,7 +313,7 @@ async def require_current_files(
     """
     starting = {node.port for node in nodes}
     servers = filter(cluster.has_files, cluster.servers)
-    named = {str(n.port) if cluster.watched else cluster.node_id(n): n for n in cluster.servers}
+    named = {_name(cluster, n): n for n in cluster.servers}
     ahead: list[tuple[_Data, LocalNode, LocalNode]] = []
     undecided: dict[LocalNode, LocalNode] = {}
 
@@ -376,6 +404,10 @@ def _refusal(cluster: LocalCluster, behind: dict[LocalNode, LocalNode]) -> CtlEr
     )
 
 
+def _name(cluster: LocalCluster, node: LocalNode) -> str:
+    return str(node.port) if cluster.watched else cluster.node_id(node)
+
+
 async def _primary_name(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> str:
     """The id of the node's primary, or its port outside a cluster; empty if it has none."""
     info = await info_of(cluster, node, fleet)
@@ -408,10 +440,20 @@ async def _data(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> _Data:
     info = await info_of(cluster, node, fleet)
     if node.running and not info:
         return _SILENT
-    if info.get("loading") == "0":
-        offset = int(info.get("slave_repl_offset") or info["master_repl_offset"])
-        return _Data(offset, math.inf, sum(keys_by_database(info).values()), _history(info), is_complete=True)
-    return _file_data(cluster, node)
+    return _live_data(info) if info.get("loading") == "0" else _file_data(cluster, node)
+
+
+def _live_data(info: dict[str, str]) -> _Data:
+    offset = int(info.get("slave_repl_offset") or info["master_repl_offset"])
+    return _Data(offset, math.inf, sum(keys_by_database(info).values()), _history(info), is_complete=True)
+
+
+def _final_file_data(cluster: LocalCluster, node: LocalNode) -> _Data:
+    """For a node that has been succeeded: its AOF ends where `stop` last saw it."""
+    data = _file_data(cluster, node)
+    if math.isinf(data.offset) and (final := final_position(cluster, node)):
+        return data._replace(history=((final["master_replid"], int(final["master_repl_offset"])),))
+    return data
 
 
 def _file_data(cluster: LocalCluster, node: LocalNode) -> _Data:
@@ -423,8 +465,15 @@ def _file_data(cluster: LocalCluster, node: LocalNode) -> _Data:
             history = (*(data.history or history[:1]), *history[1:])
             return data._replace(history=history, is_complete=bool(final))
         if times := [file.stat().st_mtime for file in files_in(path)]:
-            return _Data(math.inf, max(times), None, history, bool(final))
+            keys = 0 if all(map(_has_no_keys, files_in(path))) else None
+            return _Data(math.inf, max(times), keys, history, bool(final))
     return _NO_FILE
+
+
+def _has_no_keys(aof_part: Path) -> bool:
+    if aof_part.suffix == ".rdb":
+        return _header(aof_part)[1] == 0
+    return aof_part.suffix == ".manifest" or not aof_part.stat().st_size
 
 
 def _history(info: dict[str, str]) -> tuple[tuple[str, float], ...]:

@@ -13,7 +13,7 @@ from ctl.errors import CtlError
 from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import require_own_addresses
-from ctl.execute.local.cluster import kept_files
+from ctl.execute.local.cluster import kept_files, load
 from ctl.execute.local.old_files import require_spare_files
 from ctl.plan.change import Leave
 from ctl.plan.durable import write_risks
@@ -45,7 +45,7 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
     target = sentinel_target(options)
     before = run(lambda: look(target.watch))
     require_own_addresses(before.servers.members)
-    leaver = plan_removal(before, node)
+    leaver = plan_removal(before, node, _stopped_servers(target))
     own = target.local is not None and leaver.address in target.local.addresses
     if leaver.answers and not own:
         raise CtlError(f"{leaver.address} is still running, and ctl did not start it", STOP_IT)
@@ -55,13 +55,20 @@ def command(node: str, timeout: float, yes: bool, as_json: bool, **options: Any)
     ends = f"Stop {leaver.address}, remove its files and" if own else "Have the sentinels"
     confirm(f"{ends} forget {'it' if own else leaver.address}?", yes=yes, as_json=as_json)
     before = run(lambda: look(target.watch))  # it may have been promoted during the question
-    leaver = plan_removal(before, node)
+    leaver = plan_removal(before, node, _stopped_servers(target))
     with progress_with_notes(quiet=as_json) as (on_event, notes):
         for risk in run(lambda: _risks(target, before, leaver)):
             if risk not in said:
                 on_event(Note(risk))
         snapshot = run(lambda: _remove(target, before, leaver, on_event, timeout))
     show(snapshot, as_json=as_json, removed=str(leaver.address), notes=[*notes])
+
+
+def _stopped_servers(target: SentinelTarget) -> list[Removal]:
+    if (cluster := target.local and load(target.local.directory)) is None:
+        return []
+    stopped = (node for node in cluster.servers if not node.running)
+    return [Removal(cluster.address(node), is_sentinel=False, answers=False) for node in stopped]
 
 
 async def _risks(target: SentinelTarget, snapshot: SentinelSnapshot, leaver: Removal) -> list[str]:

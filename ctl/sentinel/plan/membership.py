@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from ctl.node_names import Identity, matching
@@ -26,12 +26,13 @@ class AlreadyMemberError(PlanError):
     """The server or sentinel to add has already joined."""
 
 
-def plan_removal(snapshot: SentinelSnapshot, name: str) -> Removal:
+def plan_removal(snapshot: SentinelSnapshot, name: str, local: Sequence[Removal] = ()) -> Removal:
     """Plans removing a server or sentinel.
 
-    `name` is an address or a port. Raises PlanError if it is unknown or still needed.
+    `name` is an address or a port. `local` are the stopped local servers, which the sentinels may
+    have forgotten. Raises PlanError if it is unknown or still needed.
     """
-    leaver = _find(snapshot, name)
+    leaver = _find(snapshot, name, local)
     if leaver.address == snapshot.primary.address:
         raise PlanError(
             f"{leaver.address} is the primary", "Promote a replica first: `ctl sentinel failover`."
@@ -110,7 +111,7 @@ def also_forgotten(snapshot: SentinelSnapshot, leaver: Removal) -> Iterator[str]
             )
 
 
-def _find(snapshot: SentinelSnapshot, name: str) -> Removal:
+def _find(snapshot: SentinelSnapshot, name: str, local: Sequence[Removal]) -> Removal:
     known = [
         *(
             Removal(member.address, False, member.reachable)
@@ -120,6 +121,7 @@ def _find(snapshot: SentinelSnapshot, name: str) -> Removal:
         *(Removal(view.address, True, answers=True) for view in snapshot.sentinels),
         *(Removal(address, True, answers=False) for address in snapshot.silent),
     ]
+    known += [each for each in local if each.address not in {other.address for other in known}]
     found = matching(name, known, lambda each: Identity([each.address]))
     if not found:
         listed = ", ".join(str(each.address) for each in known)

@@ -556,7 +556,7 @@ def test_a_removal_keeps_the_aof_of_a_durable_replica_that_its_primary_may_lack(
 
     trio.run(prepare_removal)
     assert "is kept as" in notes[0].text
-    assert any(b"confirmed" in file.read_bytes() for file in ctl.directory.glob(f"{port}/kept-*/*"))
+    assert any(b"confirmed" in file.read_bytes() for file in ctl.directory.glob("kept-*/*"))
 
 
 @pytest.mark.parametrize("verb", ["start", "remove-node {} --yes"])
@@ -572,3 +572,37 @@ def test_the_aof_of_a_crashed_primary_outlasts_two_failovers(ctl: Any, create: C
     ctl("failover", str(ctl.cluster.nodes[-1].port), "--yes")
     ctl(*verb.format(port).split())
     assert any(b"unreplicated" in file.read_bytes() for file in ctl.directory.glob("**/kept-*/*"))
+
+
+@pytest.mark.parametrize("then", ["start", "remove", "stop and remove"])
+def test_the_aof_of_a_durable_primary_outlasts_a_takeover(ctl: Any, create: Create, then: str) -> None:
+    port = create(2, 1, "--durable", "--witness", "--write-alone")
+    send(port, "SET b confirmed")
+    os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
+    wait_until(lambda: not ctl.cluster.nodes[0].running)
+    if then == "start":
+        notes = ctl.json("failover", str(port + 1), "--takeover", "--yes")["notes"]
+        ctl("start")
+    else:
+        send(port + 1, "CLUSTER FAILOVER TAKEOVER")
+        wait_until(lambda: f"{port + 1}" in str(send(port + 2, "CLUSTER SLOTS")[0][2]), "the witness knows")
+        if then == "stop and remove":
+            ctl("stop", str(port))
+        notes = ctl.json("remove-node", str(port), "--yes")["notes"]
+    assert f"Node {port} may have writes" in " ".join(notes)
+    assert any(b"confirmed" in file.read_bytes() for file in ctl.directory.glob("**/kept-*/*"))
+
+
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_replicas_whose_data_the_primary_has_leave_no_copy(ctl: Any, create: Create, appendonly: str) -> None:
+    port = create(4, 3, "--no-voters", f"--node-option=appendonly={appendonly}")
+    wait_until(lambda: send(port, "INFO")["uptime_in_seconds"] > 2, "its start is not recent")
+    await_aof(port + 1)
+    await_aof(port + 2)
+    send(port, "SET b copied", "WAITAOF 0 3 0" if appendonly == "yes" else "WAIT 3 0")
+    ctl("stop", str(port + 1))
+    send(port + 2, "SAVE")
+    os.kill(ctl.cluster.nodes[2].process.pid, signal.SIGKILL)
+    for replica in range(port + 1, port + 4):
+        ctl("remove-node", str(replica), "--yes")
+    assert not [*ctl.directory.rglob("kept-*")]

@@ -193,11 +193,11 @@ def test_a_crashed_replica_that_may_be_ahead_leaves_a_copy(ctl: Any, create: Cre
     send(port + 1, "SAVE")
     end(ctl, 1)
     end(ctl, 0)
-    shutil.rmtree((home := ctl.directory / str(port)) / "appendonlydir", ignore_errors=True)
+    shutil.rmtree(ctl.directory / str(port) / "appendonlydir", ignore_errors=True)
     local.launch(ctl.cluster, ctl.cluster.nodes[:1])
     wait_until(lambda: "OK" in ctl("call", f"--node={port}", "SET", "b", "new", status=None), "it serves")
     notes = ctl.json("remove-node", str(port + 1), "--yes")["notes"]
-    [kept] = home.glob("kept-*")
+    [kept] = ctl.directory.glob("kept-*")
     assert str(kept) in " ".join(notes)
     ctl("import", str(kept), "--skip-existing", "--yes")
     assert send(port, "GET a") == "kept"

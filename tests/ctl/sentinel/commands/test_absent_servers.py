@@ -82,6 +82,8 @@ def test_a_stopped_replica_does_not_prevent_a_removal(watched: Any, deploy: Depl
     watched("stop", str(port + 1))
     [note] = watched.json("remove", str(port + 2), "--yes")["notes"]
     assert f"{port + 1} too, until it reconnects" in note
+    assert watched.json("remove", str(port + 1), "--yes")["notes"] == []
+    assert not (watched.directory / str(port + 1)).exists()
 
 
 def test_a_replica_is_not_removed_while_the_primary_lists_it(watched: Any, deploy: Deploy) -> None:
