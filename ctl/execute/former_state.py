@@ -20,7 +20,14 @@ from ctl.execute.flushes import read_info
 from ctl.execute.local.cluster import READY_EVERY_S, LocalCluster
 from ctl.execute.local.node_files import FormerFiles, loaded_file
 from ctl.execute.restart import run_id_of
-from ctl.execute.restart_marker import VALID_MS, delete_marker, has_marker, has_offset, write_marker
+from ctl.execute.restart_marker import (
+    VALID_MS,
+    delete_marker,
+    has_marker,
+    has_offset,
+    has_older_snapshot,
+    write_marker,
+)
 from ctl.execute.settings import readable_settings
 from ctl.execute.steady_time import steady_ms
 from ctl.execute.users import delete_users, give_users, reported_users, save, users_of
@@ -175,6 +182,8 @@ async def require_latest_file(
         sign, lead = "without a key that ctl had just written", "Unless a client has deleted that key, the"
     elif is_current is False:
         sign, lead = "at an earlier replication offset", "The"
+    elif await has_older_snapshot(fleet, view, former.info):
+        sign, lead = "from a snapshot with an earlier date", "The"
     elif shortfall := shortfall_of(view, former.info, trusts_expired=False):
         sign, lead = f"with {shortfall}", "Unless the others have just expired, the"
     else:

@@ -3,23 +3,29 @@
 ctl writes it before the node's last save, so no older file has it. Key counts cannot tell that: an older
 file may have the same keys. The marker expires, since ctl may be killed before it deletes it.
 
-A snapshot's replication offset can tell too, but a node saves one only while it has a backlog.
+A snapshot's replication offset can tell too, but a node saves one only while it has a backlog. So can
+its date, if the node runs on this machine.
 """
 
 from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
 
 import trio
 
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.local.cluster import READY_EVERY_S
+from ctl.execute.local.node_files import snapshot_header
 from ctl.execute.lock import MARKER_PREFIX
+from ctl.execute.settings import readable_settings
 from ctl.plan.capacity import Capacity
+from ctl.plan.new_ids import own_id
 from ctl.plan.read_room import is_evicting
-from ctl.snapshot import Address, Member
+from ctl.snapshot import Address, Member, NodeView
 from gossip.slots import key_slot
 from node.resp.client import ReplyError
 
@@ -60,6 +66,20 @@ def has_offset(info: Mapping[str, str], former: Mapping[str, str]) -> bool | Non
     if not is_counted or info.get("master_replid2") != former["master_replid"]:
         return None
     return int(info["second_repl_offset"]) > int(former["master_repl_offset"])
+
+
+async def has_older_snapshot(fleet: Fleet, view: NodeView, former: Mapping[str, str]) -> bool:
+    """Whether it has loaded a snapshot from before the `former` INFO; False if ctl cannot see its files."""
+    has_loaded = view.info.get("aof_enabled") == "0" and view.info.get("run_id") != former.get("run_id")
+    if not (has_loaded and view.address.host.startswith("127.")):
+        return False
+    names = await readable_settings(fleet, view.address, "dir", "dbfilename", "cluster-config-file")
+    with suppress(OSError, KeyError, ValueError):
+        members = Path(names["dir"], names["cluster-config-file"]).read_text()
+        if own_id(members) == view.myself.node_id:  # the address may be a tunnel's or a container's
+            aux, _ = snapshot_header(Path(names["dir"], names["dbfilename"]))
+            return int(aux[b"ctime"]) + 1 < int(former["server_time_usec"]) // 1_000_000
+    return False
 
 
 async def delete_marker(fleet: Fleet, nodes: Sequence[Address], marker: str) -> None:

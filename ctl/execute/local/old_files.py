@@ -45,17 +45,15 @@ from ctl.execute.local.node_files import (
     read_directives,
     save_data,
     saved_watch,
+    snapshot_header,
 )
 from ctl.execute.local.stop_record import final_position, info_of
 from ctl.execute.settings import REFUSE_EMPTY, readable_settings
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.steps import Note, OnEvent
 from ctl.snapshot import Address, NodeLine, keys_by_database, parse_cluster_nodes
-from node.formats.rdb.errors import RdbError
-from node.formats.rdb.file import Aux, End, RdbReader, ResizeDb
 from node.resp.client import encode_command
 
-READ_BYTES = 4096
 HANDOVER_BYTES = len(encode_command(["CLUSTER", "FAILOVER", "FORCE", "REPLICAID", "0" * 40]))
 """A Shoal primary that hands over at its shutdown sends this request after its last save."""
 
@@ -472,7 +470,7 @@ def _file_data(cluster: LocalCluster, node: LocalNode) -> _Data:
 
 def _has_no_keys(aof_part: Path) -> bool:
     if aof_part.suffix == ".rdb":
-        return _header(aof_part)[1] == 0
+        return snapshot_header(aof_part)[1] == 0
     return aof_part.suffix == ".manifest" or not aof_part.stat().st_size
 
 
@@ -484,22 +482,9 @@ def _history(info: dict[str, str]) -> tuple[tuple[str, float], ...]:
 
 def _snapshot_data(snapshot: Path) -> _Data:
     """Counts only the keys of the first database. Raises OSError."""
-    aux, keys = _header(snapshot)
+    aux, keys = snapshot_header(snapshot)
     offset = int(aux.get(b"repl-offset", 0))
     # `ctime` is in whole seconds, and copying the file does not change it.
     at_s = min(snapshot.stat().st_mtime, float(aux.get(b"ctime", math.inf)) + 1)
     history = ((aux[b"repl-id"].decode(errors="replace"), offset),) if b"repl-id" in aux else ()
     return _Data(offset, at_s, keys, history)
-
-
-def _header(snapshot: Path) -> tuple[dict[bytes, bytes], int | None]:
-    aux: dict[bytes, bytes] = {}
-    reader = RdbReader(relaxed=True)
-    with suppress(RdbError), snapshot.open("rb") as file:
-        while part := file.read(READ_BYTES):
-            for item in reader.feed(part):
-                if isinstance(item, Aux):
-                    aux[item.name] = item.value
-                elif isinstance(item, ResizeDb | End):
-                    return aux, item.key_count if isinstance(item, ResizeDb) else 0
-    return aux, None

@@ -182,6 +182,14 @@ def test_the_offset_tells_without_a_marker(
     assert "only its key counts" not in said
 
 
+def test_the_date_tells_without_a_marker_or_an_offset(ctl: Any, upgrade: Upgrade, port: int) -> None:
+    home = ctl.directory / str(port)
+    saved_s = send(port, "SAVE", "SET a newer", NO_MARKER, "TIME")[0]
+    (home / "dump.rdb").rename(home / "old.rdb")
+    wait_until(lambda: send(port, "TIME")[0] > saved_s + 1, "the file is old")
+    assert "an earlier date" in upgrade(f"$(mv {home}/old.rdb {home}/dump.rdb)")
+
+
 def test_resume_deletes_the_marker_of_a_failed_save(ctl: Any, upgrade: Upgrade, port: int) -> None:
     snapshot = ctl.directory / str(port) / "dump.rdb"
     snapshot.unlink(missing_ok=True)
