@@ -85,31 +85,38 @@ def pattern(cluster: LocalCluster) -> LocalNode:
 def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Iterator[Directive]:
     """The template's directives, except node-specific ones and the users in `without`. Raises CtlError."""
     conf = cluster.conf_path(pattern(cluster))
-    directives = read_directives(conf)
-    home, users = working_directory(conf.parent, directives), users_file(conf.parent, directives)
+    directives, users = read_directives(conf), _own_users(conf)
     if "dir" not in dict(parse_directives(included_text(conf))):  # else an include would share its data
         directives = parse_directives(read_text(conf))
     for name, value in directives:
-        if name == "aclfile" and users is not None and users.is_relative_to(home):
-            yield name, quoted(str(users.relative_to(home)))
+        if name == "aclfile" and users:
+            yield name, quoted(str(users[1]))
         elif name not in OF_ONE_NODE and not (name == "user" and value.partition(" ")[0] in without):
             yield name, value
 
 
+def _own_users(conf: Path) -> tuple[Path, Path] | None:
+    """The full and the relative path of an ACL file in one of the node's directories. Raises CtlError."""
+    directives = read_directives(conf)
+    path = users_file(conf.parent, directives)
+    for home in (working_directory(conf.parent, directives), conf.parent):
+        if path and path.is_relative_to(home):
+            return path, path.relative_to(home)
+    return None
+
+
 def copy_users(cluster: LocalCluster, home: Path, without: Sequence[str]) -> None:
     """Gives a new node a copy of the template's ACL file, if that has its own. Raises CtlError."""
-    conf = cluster.conf_path(pattern(cluster))
-    directives = read_directives(conf)
-    theirs, path = working_directory(conf.parent, directives), users_file(conf.parent, directives)
-    if path is None or not path.is_relative_to(theirs):
+    if (users := _own_users(cluster.conf_path(pattern(cluster)))) is None:
         return
+    path, name = users
     try:
         lines = [
             line
             for line in path.read_text().splitlines()
-            if line.split()[1:2] not in [[name] for name in without]
+            if line.split()[1:2] not in [[user] for user in without]
         ]
-        target = home / path.relative_to(theirs)
+        target = home / name
         target.touch(mode=0o600)
         target.write_text("\n".join([*lines, ""]))
     except OSError as error:

@@ -177,7 +177,9 @@ def require_loaded(conf: Path, written: str, subject: str) -> None:
 def data_paths(conf: Path) -> list[Path]:
     """The paths of the `data_files` of the node with this node.conf. Raises CtlError."""
     directives = read_directives(conf)
-    return [working_directory(conf.parent, directives) / name for name in data_files(directives)]
+    used = working_directory(conf.parent, directives)
+    home = used if os.path.isdir(used) else conf.parent  # it has been moved, or an edit is wrong
+    return [home / name for name in data_files(directives)]
 
 
 def loaded_path(conf: Path) -> tuple[str, Path]:

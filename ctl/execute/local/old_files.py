@@ -257,7 +257,9 @@ async def _is_spare(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> boo
     if is_drained or info.get("master_link_status") == "up":
         return True
     own = _live_data(info) if info.get("loading") == "0" else _final_file_data(cluster, node)
-    followed, proofs = await _primary_name(cluster, node, fleet), [own.keys == 0]
+    if own.keys == 0:
+        return own != _NO_FILE  # its file may be merely unreadable
+    followed, proofs = await _primary_name(cluster, node, fleet), list[bool]()
 
     async def ask(other: LocalNode) -> None:
         theirs = await info_of(cluster, other, fleet)
