@@ -15,18 +15,19 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 
 import trio
 
 from ctl.execute.databases import filled_databases
-from ctl.execute.dump_batches import exact_usages
+from ctl.execute.dump_batches import watched_dumps
 from ctl.execute.fleet import Fleet
 from ctl.execute.idle_times import IdleClock, doubt_about
 from ctl.inspection import Inspection
 from ctl.plan.fix import DuplicateKey, KeyVersion
-from ctl.plan.read_room import dump_risks, has_evictable_keys, may_lack_room
-from ctl.snapshot import Address, parse_info
+from ctl.snapshot import Address
 from node.resp.client import Reply, ReplyError
 
 DUMP_TRAILER_BYTES = 10
@@ -85,10 +86,19 @@ async def compare(
         await _no_touch(fleet, nodes.values(), "OFF", db)
         if not all(copy.kind for copy in copies) or (spare_idle and not doubt):
             return DuplicateKey(slot, key, tuple(copies), db, doubt)
-    for address in nodes.values() if spare_room else ():
-        if await above_room(fleet, address, [key], db=db):
-            return DuplicateKey(slot, key, tuple(copies), db, doubt, lacks_room=address)
-    copies = [await _with_value(fleet, nodes[copy.node], copy, key, db) for copy in copies]
+    async with AsyncExitStack() as stack:
+        is_used = False
+        for address in nodes.values() if spare_room else ():
+            ask = partial(asking, fleet, address, db=db)
+            plan = await stack.enter_async_context(
+                watched_dumps(address, ask, db, [key], lists_elements=True)
+            )
+            is_used |= plan.lacks_usages
+            if plan.oversized:
+                for each in nodes.values() if is_used else ():  # no copy may look newer for the plan's STRLEN
+                    await asking(fleet, each, [("STRLEN", key)], db=db)
+                return DuplicateKey(slot, key, tuple(copies), db, doubt, lacks_room=address)
+        copies = [await _with_value(fleet, nodes[copy.node], copy, key, db) for copy in copies]
     return DuplicateKey(slot, key, tuple(copies), db, doubt)
 
 
@@ -113,16 +123,6 @@ async def asking(
     for command in commands:
         interleaved += [("ASKING",), command]
     return (await fleet.pipeline(address, interleaved, db=db))[1::2]
-
-
-async def above_room(fleet: Fleet, address: Address, keys: Sequence[bytes], *, db: int) -> dict[bytes, int]:
-    """The memory usage of those keys whose DUMP may make the node evict. Raises LinkError."""
-    [text] = await fleet.pipeline(address, [("INFO",)])
-    info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
-    if not (may_lack_room(address, info) and has_evictable_keys(info)):
-        return {}
-    sizes = zip(keys, await asking(fleet, address, exact_usages(keys), db=db), strict=True)
-    return {key: size for key, size in sizes if type(size) is int and dump_risks(address, info, key, size)}
 
 
 async def _glance(fleet: Fleet, clock: IdleClock, node: str, key: bytes, db: int) -> KeyVersion:

@@ -11,14 +11,17 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from ctl.plan.capacity import NEARLY_FULL, Capacity, exempts_buffers
+from ctl.plan.engines import is_since
 from ctl.plan.sizes import size
 from ctl.plan.steps import PlanError
-from ctl.snapshot import Address, keys_by_database, lasting_keys
+from ctl.snapshot import Address, keys_by_database, lasting_keys, server_name
 from ctl.text import count, name_of
 
 NOTIFICATION_BYTES = 32 << 20  # the default output limit of a subscriber
 EVICTED = "It had room before, so ctl's reading may be the cause. Raise maxmemory there."
 _FULL_WITHIN_BYTES = 256 << 10
+_REPLY_HEADER_BYTES = 1024
+_UNMEASURED_HASHES = ("redis", (8, 9))
 _FULL_FOR_S = 2  # INFO is late to count a reply as a client's memory
 
 
@@ -39,8 +42,23 @@ def room_bytes(node: Address, info: Mapping[str, str]) -> int | None:
 
 
 def reply_bytes(size_bytes: int) -> int:
-    """The allocator rounds a large reply up by as much as a quarter."""
-    return size_bytes + size_bytes // 4
+    """The allocator rounds a large reply up by as much as a quarter: it has four sizes for each doubling."""
+    block_bytes = size_bytes + _REPLY_HEADER_BYTES
+    block_bytes += -block_bytes % (1 << (block_bytes.bit_length() - 3))
+    return min(block_bytes + _FULL_WITHIN_BYTES, size_bytes + size_bytes // 4)
+
+
+def element_overheads(info: Mapping[str, str]) -> dict[tuple[bytes, bytes], int]:
+    """The least bytes that MEMORY USAGE counts for an element and DUMP leaves out, by type and encoding.
+
+    A table points to each element, and a node of a skip list has two links and a span. Redis counts three
+    pointers and two terminators for a field. Valkey's DUMP may add an expiry time to every field.
+    """
+    server = server_name(info)
+    if not server.startswith(("redis ", "valkey ")) or "dragonfly_version" in info:
+        return {}
+    field_bytes = 26 if server.startswith("redis ") and not is_since(server, _UNMEASURED_HASHES) else 0
+    return {(b"set", b"hashtable"): 8, (b"zset", b"skiplist"): 32, (b"hash", b"hashtable"): field_bytes}
 
 
 def read_risks(node: Address, info: Mapping[str, str], what: str, size_bytes: int, remedy: str) -> list[str]:

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import accumulate, chain, takewhile
 from typing import NamedTuple, TypeAlias
 
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.dump_batches import within_room
-from ctl.execute.duplicate_keys import above_room, asking
-from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
+from ctl.execute.dump_batches import watched_dumps
+from ctl.execute.duplicate_keys import asking
+from ctl.execute.fleet import Fleet
 from ctl.execute.rdb import kind_in
 from ctl.execute.slots.stored_size import GROWTH_MAX, encoding_limits, is_string, stored_bytes
 from ctl.plan.capacity import (
@@ -196,19 +197,18 @@ class EvictionWatch:
         """What the source's keys will take on the target. Raises LinkError."""
         sizes = {key: KEY_BYTES + len(key) for key in keys}
         limits = await self._limits_of(target)
-        estimated = await above_room(self._fleet, source, keys, db=db)
-        for key, size_bytes in estimated.items():
-            sizes[key] += size_bytes if await self._limits_of(source) == limits else GROWTH * size_bytes
-        keys = [key for key in keys if key not in estimated]
+        ask = partial(asking, self._fleet, source, db=db)
         for start in range(0, len(keys), DUMPED_KEYS):
-            client = await self._fleet.client(source, db=db)
-            for some in await within_room(
-                source, client, db, keys[start : start + DUMPED_KEYS], DEFAULT_TIMEOUT_S
-            ):
-                payloads = await asking(self._fleet, source, [("DUMP", key) for key in some], db=db)
-                for key, payload in zip(some, payloads, strict=True):
-                    if isinstance(payload, bytes):
-                        sizes[key] += stored_bytes(payload, limits) or GROWTH * len(payload)
+            async with watched_dumps(source, ask, db, keys[start : start + DUMPED_KEYS]) as plan:
+                for some in plan.batches:
+                    if size_bytes := plan.oversized.get(some[0]):
+                        sizes[some[0]] += size_bytes * (
+                            1 if await self._limits_of(source) == limits else GROWTH
+                        )
+                        continue
+                    for key, payload in zip(some, await ask([("DUMP", key) for key in some]), strict=True):
+                        if isinstance(payload, bytes):
+                            sizes[key] += stored_bytes(payload, limits) or GROWTH * len(payload)
         return sizes
 
     async def _limits_of(self, node: Address) -> Limits:

@@ -35,6 +35,8 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import filled_databases, require_database, require_databases
+from ctl.execute.dump_batches import watched_dumps
+from ctl.execute.duplicate_keys import asking
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet, concurrently
 from ctl.execute.gather import ask, gather_only, pause_after, refused
 from ctl.execute.slots.eviction_watch import EvictionWatch, SizedKey
@@ -115,12 +117,12 @@ Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
 
 
 class KeyConflictError(CtlError):
-    """A key exists on both source and target with different values, for an unknown reason."""
+    """A key exists on both source and target for an unknown reason, and its `values` may differ."""
 
-    def __init__(self, route: MoveRoute, slot: int, key: bytes, db: int) -> None:
+    def __init__(self, route: MoveRoute, slot: int, key: bytes, db: int, values: str) -> None:
         super().__init__(
             f"key {key!r} of slot {slot}{of_database(db)} is on {route.source} and on {route.target}, "
-            "with different values",
+            f"with {values}",
             "Neither was touched. `ctl cluster fix` shows both and asks.",
         )
         self.slot = slot
@@ -405,8 +407,8 @@ class KeyMover:
         """
         if not own_copies:
             for key in batch.keys:
-                if await self._differs(route, key, batch.db):
-                    raise KeyConflictError(route, batch.slot, key, batch.db)
+                if values := await self._conflict(route, key, batch.db):
+                    raise KeyConflictError(route, batch.slot, key, batch.db, values)
         self._check_lock()
         try:
             await self._fleet.call(
@@ -418,13 +420,23 @@ class KeyMover:
         except ReplyError as error:
             _passing(route, error)
 
-    async def _differs(self, route: MoveRoute, key: bytes, db: int) -> bool:
-        here = await self._fleet.call(route.source, "DUMP", key, db=db)
-        # ASKING applies only to the connection's next command.
-        _, there = await self._fleet.pipeline(route.target, [("ASKING",), ("DUMP", key)], db=db)
-        if isinstance(there, ReplyError):
-            raise refused(route.target, "DUMP", there)
-        return there is not None and here is not None and here != there
+    async def _conflict(self, route: MoveRoute, key: bytes, db: int) -> str:
+        """Describes the key's two values, unless they are equal or only one exists."""
+        payloads: list[bytes] = []
+        for node in (route.source, route.target):
+            ask = partial(asking, self._fleet, node, db=db)
+            async with watched_dumps(node, ask, db, [key] if self._watch else []) as plan:
+                if plan.oversized:
+                    continue
+                [payload] = await ask([("DUMP", key)])
+            if isinstance(payload, ReplyError) and payload.code != "ASK":
+                raise refused(node, "DUMP", payload)
+            if not isinstance(payload, bytes):  # MIGRATE has moved the batch's other keys
+                return ""
+            payloads.append(payload)
+        if len(payloads) < 2:
+            return "values too large to compare"
+        return "" if payloads[0] == payloads[1] else "different values"
 
     async def _close(self, route: MoveRoute, slots: Sequence[int]) -> None:
         """SETSLOT NODE on target, source, others. One route at a time, or two targets take the same epoch."""

@@ -11,18 +11,21 @@ import os
 import tempfile
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
+from functools import partial
 from pathlib import Path
 
 import trio
 
 from ctl.backup.execute.files import write_error
 from ctl.backup.execute.restore.load import BATCH_KEYS, restore_command
-from ctl.execute.dump_batches import exact_usages, reply_room
-from ctl.execute.flushes import read_info
+from ctl.errors import CtlError
+from ctl.execute.dump_batches import plan_dumps
 from ctl.execute.gather import refused
 from ctl.importing.execute.run import entries_of, knows_deadlines, reads_of
 from ctl.importing.execute.target import LiveTarget
+from ctl.snapshot import Address
 from ctl.sources.execute.clocks import Shift
+from ctl.text import name_of
 from node.resp.client import ReplyError, encode_command
 
 KEYS_MAX = 1_000_000
@@ -81,11 +84,19 @@ async def save_keys(target: LiveTarget, keys: Mapping[int, set[bytes]], folder: 
 
 
 async def _batches(target: LiveTarget, db: int, keys: list[bytes]) -> list[list[bytes]]:
-    if room := reply_room([(node, await read_info(target.fleet, node), db) for node in target.primaries]):
-        return room.split(
-            keys, await target.run(db, [target.slot_of(db, key) for key in keys], exact_usages(keys))
-        )
-    return [keys]
+    by_owner: dict[Address, list[bytes]] = defaultdict(list)
+    for key in keys:
+        by_owner[target.owner(target.slot_of(db, key))].append(key)
+    batches = []
+    for node, some in by_owner.items():
+        plan = await plan_dumps(node, partial(target.pipeline, node, db), db, some)
+        if plan.oversized and target.prevents_evictions:
+            text = (
+                f"cannot save the old value of {name_of(min(plan.oversized))!r}: {node} may evict keys for it"
+            )
+            raise CtlError(text, "The cluster still has it. Raise maxmemory there.")
+        batches += plan.batches
+    return batches
 
 
 async def _restore_commands(target: LiveTarget, db: int, keys: list[bytes]) -> bytes:

@@ -31,7 +31,7 @@ from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.definitions import means_none
-from ctl.execute.dump_batches import exact_usages, within_room
+from ctl.execute.dump_batches import plan_dumps
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.execute.gather import gather, hint_for, past_proxy, refused
@@ -49,9 +49,10 @@ from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import Leftovers, Mode
 from ctl.pin import Answer, Pin, server_ids
+from ctl.plan.capacity import NEARLY_FULL, Capacity
 from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.plan.loss_signs import is_stale
-from ctl.plan.read_room import Evictions, dump_risks, may_lack_room, require_no_risks, room_bytes
+from ctl.plan.read_room import Evictions, require_no_risks, room_bytes
 from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
@@ -66,6 +67,7 @@ from node.resp.client import Client, LinkError, Reply, ReplyError
 
 HOW_TO_IGNORE = "--ignore-maxmemory goes on anyway, and lets the cluster evict too."
 SCAN_KEYS = 500
+FILLING_POLL_S, FILLING_MIN_S, FILLING_MAX_S = 0.5, 3.0, 30.0
 SENTINEL_CHANNEL = "__sentinel__:hello"
 NO_INDEXES = "--scan does not copy search indexes: create them again with FT.CREATE"
 _CREATE_FIRST = "--scan does not copy it: create it in the cluster"
@@ -504,18 +506,24 @@ async def knows_deadlines(client: Client) -> bool:
 async def dump_batches(
     node: Address, client: Client, db: int, keys: Sequence[bytes], order: ImportOptions
 ) -> list[list[bytes]]:
-    """Raises PlanError for a value above the node's room, which is alone in its batch, and LinkError."""
-    batches = await within_room(node, client, db, keys, order.timeout_s)
-    lone = [batch[0] for batch in batches if len(batch) == 1]
-    if lone and not order.into.ignore_maxmemory:
-        [text] = await client.pipeline([("INFO",)], timeout_s=order.timeout_s)
-        info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
-        if may_lack_room(node, info):
-            sizes = await client.pipeline(exact_usages(lone), timeout_s=order.timeout_s)
-            for key, size_bytes in zip(lone, sizes, strict=True):
-                if isinstance(size_bytes, int):
-                    require_no_risks(info, dump_risks(node, info, key, size_bytes), HOW_TO_IGNORE)
-    return batches
+    """Raises PlanError for a value above the node's room, and LinkError.
+
+    A cache that its clients fill has too little room just before it is full. That is waited out, for a
+    value that leaves it nearly full.
+    """
+    ask = partial(client.pipeline, timeout_s=order.timeout_s)
+    plan = await plan_dumps(node, ask, db, keys)
+    first, begin_s = Capacity.of(node, plan.info), trio.current_time()
+    while plan.oversized and not order.into.ignore_maxmemory:
+        risks, size_bytes = plan.worst_risk
+        grown_bytes = Capacity.of(node, plan.info).used_bytes - first.used_bytes
+        filled = min(grown_bytes / (first.limit_bytes - first.used_bytes), 1)
+        is_too_slow = trio.current_time() - begin_s > max(FILLING_MIN_S, FILLING_MAX_S * filled)
+        if is_too_slow or size_bytes > (1 - NEARLY_FULL) * first.limit_bytes:
+            require_no_risks(plan.info, risks, HOW_TO_IGNORE)
+        await trio.sleep(FILLING_POLL_S)
+        plan = await plan_dumps(node, ask, db, keys)
+    return plan.batches
 
 
 async def dumped(

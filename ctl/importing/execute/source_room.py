@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from functools import partial
 
 import trio
 
-from ctl.execute.dump_batches import exact_usages
+from ctl.execute.dump_batches import plan_dumps
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import read_info
 from ctl.execute.scan import Scan
 from ctl.importing.execute.run import HOW_TO_IGNORE, SCAN_KEYS, ImportOptions
 from ctl.plan.read_room import (
     backlog_risks,
-    dump_risks,
     may_lack_room,
     notification_risks,
     read_risks,
@@ -54,35 +52,27 @@ def _accepted(order: ImportOptions, info: Mapping[str, str], risks: list[str]) -
 async def _value_risks(
     fleet: Fleet, order: ImportOptions, node: Address, info: Mapping[str, str]
 ) -> list[str]:
+    """Names one of the selected keys that the node measures within `MEASURE_S`."""
+    unknown = read_risks(
+        node, info, "values of unknown size", int(info["used_memory"]), "allow MEMORY USAGE."
+    )
+    risks, deadline = list[str](), trio.current_time() + MEASURE_S
     try:
-        size_bytes, key = await _largest_value(fleet, order, node, info)
-    except ReplyError:
-        return read_risks(
-            node, info, "values of unknown size", int(info["used_memory"]), "allow MEMORY USAGE."
-        )
-    risks = dump_risks(node, info, key, size_bytes)
-    return _accepted(order, info, risks) if order.scans else risks
-
-
-async def _largest_value(
-    fleet: Fleet, order: ImportOptions, node: Address, info: Mapping[str, str]
-) -> tuple[int, bytes]:
-    """Its size and its key, among the selected keys that the node measures within `MEASURE_S`.
-
-    Raises ReplyError if it refuses that.
-    """
-    largest, deadline = (0, b""), trio.current_time() + MEASURE_S
-    with suppress(LinkError):
         for db in databases_to_scan(info):
             if order.selection.target_db(db) is None:
                 continue
             async for page in Scan(partial(fleet.call, node, db=db), SCAN_KEYS):
                 if keys := [*filter(order.selection.matches, page)]:
-                    replies = await fleet.pipeline(node, exact_usages(keys), db=db)
-                    if isinstance(replies[0], ReplyError) and replies[0].code in ("ERR", "NOPERM"):
-                        raise replies[0]
-                    sizes = zip(replies, keys, strict=True)
-                    largest = max([largest, *((size, key) for size, key in sizes if isinstance(size, int))])
-                if trio.current_time() > deadline:
-                    return largest
-    return largest
+                    plan = await plan_dumps(node, partial(fleet.pipeline, node, db=db), db, keys)
+                    if plan.risks:
+                        risks, _ = plan.worst_risk
+                        return _accepted(order, info, risks) if order.scans else risks
+                    if plan.lacks_usages:
+                        risks = unknown
+                if trio.current_time() > deadline or (risks and not order.scans):  # STRLEN resets idle times
+                    return risks
+    except ReplyError:
+        return unknown
+    except LinkError:
+        pass  # the import reports this
+    return risks

@@ -277,10 +277,10 @@ class Comparison:
         sides = (self.source, db), (self.copy, self.selection.target_db(db) or 0)
         batches, large = await in_batches(sides, keys)
         for key in sorted(large) if self.splits_oversized else ():
+            self._ever_oversized.add((db, key))  # even if its DUMP fits, that may outlast a pause
             try:
                 if (db, key) not in self._oversized and (pieces := await plan_pieces(sides, key)):
                     self._oversized[db, key] = pieces
-                    self._ever_oversized.add((db, key))
             except UnreadableError:
                 self._leave_unread(db, key)
         if not self._oversized:

@@ -10,9 +10,8 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ctl.execute.definitions import pairs_of
-from ctl.execute.dump_batches import exact_usages
-from ctl.plan.read_room import has_evictable_keys, reply_bytes, room_bytes
-from ctl.snapshot import parse_info
+from ctl.execute.dump_batches import LENGTH_COMMANDS, plan_dumps
+from ctl.plan.read_room import room_bytes
 from ctl.sources.execute.clocks import FIELD_TIME_MAX_MS, shifted_time
 from ctl.verify.execute.content import digest
 from ctl.verify.execute.side import ServerReader
@@ -21,14 +20,6 @@ from node.resp.client import ReplyError
 
 _PIECE_SHARE = 16  # of the room, for elements of average size
 _ELEMENTS_MAX = 1000
-_LENGTHS = {
-    b"string": "STRLEN",
-    b"list": "LLEN",
-    b"set": "SCARD",
-    b"zset": "ZCARD",
-    b"hash": "HLEN",
-    b"stream": "XLEN",
-}
 
 
 class UnreadableError(Exception):
@@ -93,7 +84,9 @@ async def _read_outline(side: ServerReader, db: int, key: bytes) -> ValueSummary
     [kind] = await side.send(db, [key], [("TYPE", key)])
     if kind == b"none":
         return None
-    [length] = await side.send(db, [key], [(_LENGTHS[kind], key)]) if kind in _LENGTHS else [None]
+    [length] = (
+        await side.send(db, [key], [(LENGTH_COMMANDS[kind], key)]) if kind in LENGTH_COMMANDS else [None]
+    )
     name = kind.decode(errors="replace") if isinstance(kind, bytes) else ""
     return ValueSummary(name, (("value", length),), length) if type(length) is int else ValueSummary(name, ())
 
@@ -102,17 +95,9 @@ async def _shortage(side: ServerReader, db: int, key: bytes) -> tuple[int, int] 
     """The room of the key's node and the size of the value, if that is larger."""
     if side.exempts_buffers:
         return None
-    text, size_bytes = await side.send(db, [key, key], [("INFO",), *exact_usages([key])])
-    info = parse_info(text.decode(errors="replace")) if isinstance(text, bytes) else {}
-    free_bytes = room_bytes(side.nodes[0], info)
-    if (
-        free_bytes
-        and type(size_bytes) is int
-        and reply_bytes(size_bytes) > free_bytes
-        and has_evictable_keys(info)
-    ):
-        return free_bytes, size_bytes
-    return None
+    plan = await plan_dumps(side.nodes[0], lambda some: side.send(db, [key] * len(some), some), db, [key])
+    free_bytes = room_bytes(side.nodes[0], plan.info)
+    return (free_bytes, plan.oversized[key]) if free_bytes and plan.oversized else None
 
 
 def _size_bytes(reply: object) -> int:

@@ -18,8 +18,8 @@ from ctl.execute.definitions import (
     phonetic_fields,
     synonyms_in,
 )
-from ctl.execute.dump_batches import ReplyRoom, exact_usages, reply_room
-from ctl.plan.read_room import reply_bytes, room_bytes
+from ctl.execute.dump_batches import ReplyRoom, read_sizes, reply_room, sizes_above
+from ctl.plan.read_room import has_evictable_keys, room_bytes
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest
@@ -69,27 +69,25 @@ async def in_batches(
         for node, info in (await side.infos()).items()
     ]
     room = reply_room(reads)
-    free_bytes = min(filter(None, (room_bytes(node, info) for node, info, _ in reads)), default=0)
+    rooms = (room_bytes(node, info) for node, info, _ in reads if has_evictable_keys(info))
+    free_bytes = min(filter(None, rooms), default=0)
 
-    async def usages(side: ServerReader, db: int, some: list[bytes]) -> list[Any]:
+    async def usages(side: ServerReader, db: int, some: list[bytes]) -> list[list[Any]]:
         if not await side.has_database(db):
-            return [None] * len(some)
+            return [[None] * len(some)]
         if room:
-            return await side.send(db, some, exact_usages(some))
-        return (await side.for_keys(db, ["MEMORY USAGE"], some))[0]
+            return await read_sizes(partial(side.send, db, some), some)
+        return await side.for_keys(db, ["MEMORY USAGE"], some)
 
     batches: list[list[bytes]] = []
     oversized: set[bytes] = set()
     asked = [sides[0], *(each for each in sides[1:] if room and not each[0].exempts_buffers)]
     for at in range(0, len(keys), BATCH_KEYS):
         some = keys[at : at + BATCH_KEYS]
-        columns = [await usages(side, db, some) for side, db in asked]
+        columns = [sizes for side, db in asked for sizes in await usages(side, db, some)]
         batches += (room or ReplyRoom()).split(some, *columns)
-        for sizes in columns if room and free_bytes else ():
-            pairs = zip(some, sizes, strict=True)
-            oversized.update(
-                key for key, size in pairs if type(size) is int and reply_bytes(size) > free_bytes
-            )
+        for sizes in columns if room else ():
+            oversized.update(sizes_above(free_bytes, some, sizes))
     return batches, oversized
 
 

@@ -77,7 +77,7 @@ async def compare_replica(check: SuccessorCheck, primary: Member, replica: Membe
     if report.undecided:
         doubt = doubt or f"{count(len(report.undecided), 'key')} kept changing"
     found = [each for each in report.differences if each.subject in ("key", "library")]
-    why = "it keeps changing, and is too large to read at once unless you raise maxmemory"
+    why = "it keeps changing, and is larger than its node's room unless you raise maxmemory"
     report.unread += [f"key {name_of(key)!r}: {why}" for key in comparison.undecided_oversized]
     if report.unread and not found:
         raise UncomparedError(

@@ -7,16 +7,21 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from archiving import Archiver
+from ctl.execute.dump_batches import plan_dumps
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.replication_link import open_link
 from ctl.execute.slots.eviction_watch import EvictionWatch
+from ctl.execute.slots.slot_move import KeyConflictError, KeyMover, MoveRoute
 from ctl.snapshot import Address
 from ctl.verify.execute.oversized import Pieces, read_pieces
+from ctl.verify.execute.reading import read_states
 from ctl.verify.execute.side import open_server
+from gossip.slots import key_slot
 from programs import program
 from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
@@ -142,6 +147,81 @@ def test_a_live_import_dumps_no_new_value_above_the_room(
     assert not send(full.port, "INFO")["evicted_keys"]
 
 
+@pytest.mark.parametrize("write", ["'ZADD', KEYS[1], n / 7, 'm' .. n", "'HSET', KEYS[1], 'm' .. n, 'v'"])
+def test_a_collection_needs_room_only_for_its_dump(run: Callable[..., str], full: Server, write: str) -> None:
+    send(full.port, "CONFIG SET rdbcompression no maxmemory 0")
+    full.call("EVAL", f"for n = 1, 60000 do redis.call({write}) end", 1, "many")
+    usage = send(full.port, "MEMORY USAGE many SAMPLES 0")
+    used_bytes = send(full.port, "INFO")["used_memory"]
+    full.call("CONFIG", "SET", "maxmemory", used_bytes + usage // 6)
+    assert "a DUMP of 'many'" in run("import", "--scan", "--yes", status=1)
+    full.call("CONFIG", "SET", "maxmemory", used_bytes + usage * 6 // 5)
+    run("import", "--scan", "--yes")
+    assert full.call("DBSIZE") == 101
+
+
+@pytest.mark.parametrize("fills", [True, False])
+def test_an_import_waits_for_a_filling_cache(
+    run: Callable[..., str], full: Server, monkeypatch: pytest.MonkeyPatch, fills: bool
+) -> None:
+    full.call("SETRANGE", "bitmap", 900_000, "x")
+    rooms = iter([600_000, 200_000] if fills else [600_000])
+
+    async def with_less_room(*arguments: Any) -> Any:
+        if room_bytes := next(rooms, None):
+            full.call("CONFIG", "SET", "maxmemory", send(full.port, "INFO")["used_memory"] + room_bytes)
+        return await plan_dumps(*arguments)
+
+    monkeypatch.setattr("ctl.importing.execute.run.plan_dumps", with_less_room)
+    monkeypatch.setattr("ctl.importing.execute.run.FILLING_MIN_S", 60 if fills else 0.1)
+    said = run("import", "--scan", "--match", "bitmap", "--yes", status=int(not fills))
+    assert ("a DUMP of 'bitmap'" in said) != fills
+
+
+@pytest.fixture
+def pair() -> Iterator[tuple[Server, Server, int]]:
+    """The nearly full owner of `large`, another primary, and the key's slot."""
+    with Cluster(shards=2, replicas=0, server=program("redis-server")) as cluster:
+        slot = key_slot(b"large")
+        owner, other = cluster.nodes[slot // 8192], cluster.nodes[1 - slot // 8192]
+        add_large_value(owner)
+        owner.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        yield owner, other, slot
+
+
+def test_an_estimate_without_memory_usage_spares_strings_and_reports_evictions(
+    ctl: Any, pair: tuple[Server, Server, int]
+) -> None:
+    owner, other, slot = pair
+    verb = "reshard", "--slot", str(slot), "--to", other.address, "--addr", owner.address, "--dry-run"
+    owner.call("ACL", "SETUSER", "default", "-memory")
+    ctl(*verb)
+    assert "cmdstat_dump" not in send(owner.port, "INFO commandstats")
+    owner.call("ACL", "SETUSER", "default", "-strlen")
+    pipeline = Fleet.pipeline
+
+    async def with_a_client(fleet: Fleet, node: Address, commands: Any, **options: Any) -> Any:
+        return (await pipeline(fleet, node, [*commands, ("PING",)], **options))[:-1]
+
+    with patch.object(Fleet, "pipeline", with_a_client):
+        assert "Allow MEMORY USAGE" in ctl(*verb, status=1)
+
+
+async def test_a_move_compares_no_copies_above_the_room(pair: tuple[Server, Server, int]) -> None:
+    owner, other, slot = pair
+    source, target = (Address("127.0.0.1", each.port) for each in (owner, other))
+    source_id, target_id = (each.call("CLUSTER", "MYID").decode() for each in (owner, other))
+    other.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source_id)
+    async with Fleet(Credentials()) as fleet:
+        await fleet.pipeline(target, [("ASKING",), ("SET", "large", 1)])
+        mover = KeyMover(
+            fleet, [source, target], Credentials(), check_lock=lambda: None, watch=EvictionWatch(fleet)
+        )
+        with pytest.raises(KeyConflictError, match="too large to compare"):
+            await mover.move(MoveRoute(source_id, source, target_id, target, target), [slot])
+    assert "cmdstat_dump" not in send(owner.port, "INFO commandstats")
+
+
 def test_a_comparison_reports_its_evictions(ctl: Any, run: Callable[..., str], full: Server) -> None:
     add_large_value(full)
     assert "evict" not in run("import", "--yes")
@@ -150,6 +230,10 @@ def test_a_comparison_reports_its_evictions(ctl: Any, run: Callable[..., str], f
     assert "string of length 8,000,002" in run("verify", status=1)
     assert full.call("DBSIZE") == 101
     full.call("ACL", "SETUSER", "default", "-memory")
+    assert "string of length 8,000,002" in run("verify", status=1)
+    assert "a DUMP of 'large'" in run("import", "--scan", "--replace", "--dry-run", status=1)
+    assert full.call("DBSIZE") == 101
+    full.call("ACL", "SETUSER", "default", "-strlen")
     assert "evicted meanwhile" in run("verify", "--ignore-extra", status=1)
 
 
@@ -199,20 +283,33 @@ def test_a_replica_needs_an_equal_value_above_the_room(ctl: Any, tmp_path: Path,
         assert not send(primary.port, "INFO")["evicted_keys"]
 
 
+@pytest.mark.parametrize("dump_fits", [False, True])
 def test_a_busy_value_above_the_room_refuses_a_replica(
-    ctl: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ctl: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, dump_fits: bool
 ) -> None:
     with Cluster(shards=1, replicas=1, server=program("redis-server")) as cluster:
         primary, replica = cluster.nodes
-        add_large_value(primary)
+        if dump_fits:
+            for first in range(0, 60_000, 1000):
+                primary.call("ZADD", "large", *range(first, first + 1000))
+            primary.call("WAIT", 1, 0)
+            usage = send(primary.port, "MEMORY USAGE large SAMPLES 0")
+        else:
+            add_large_value(primary)
         wait_until(lambda: replica.call("KEYS", "large"))
+        if dump_fits:
+            primary.call(
+                "CONFIG", "SET", "maxmemory", send(primary.port, "INFO")["used_memory"] + usage * 9 // 10
+            )
         primary.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        write = "ZINCRBY large 1 1" if dump_fits else "BITFIELD large INCRBY u32 0 1"
 
         async def after_a_write(*arguments: Any) -> Any:
-            primary.call("BITFIELD", "large", "INCRBY", "u32", 0, 1)  # outlasts any pause
-            return await read_pieces(*arguments)
+            primary.call(*write.split())  # outlasts any pause
+            primary.call("WAIT", 1, 0)
+            return await read_states(*arguments)
 
-        monkeypatch.setattr("ctl.verify.execute.reading.read_pieces", after_a_write)
+        monkeypatch.setattr("ctl.verify.execute.comparison.read_states", after_a_write)
         said = ctl("backup", str(tmp_path / "b"), "--from-replicas", "--addr", primary.address)
         assert "'large'" in said
         assert "gave its own snapshot" in said

@@ -119,6 +119,16 @@ async def test_a_copy_left_by_an_interrupted_move_is_replaced_on_resume(three: A
     assert await three.values(route.target, keys) == keys
 
 
+async def test_an_equal_copy_among_other_keys_is_replaced(three: Any) -> None:
+    route, nodes = await ends(three)
+    keys = await three.put(route.source, SLOTS[0], 3)
+    await three.call(route.target, "CLUSTER", "SETSLOT", SLOTS[0], "IMPORTING", route.source_id)
+    await three.call(route.source, "MIGRATE", route.reach.host, route.reach.port, min(keys), 0, 5000, "COPY")
+    async with Fleet(Credentials()) as fleet:
+        await KeyMover(fleet, nodes, Credentials(), check_lock=unlocked).move(route, SLOTS[:1])
+    assert await three.values(route.target, keys) == keys
+
+
 async def test_an_unresponsive_node_stops_the_move(three: Any, free_port: Any) -> None:
     route, nodes = await ends(three)
     gone = MoveRoute(
