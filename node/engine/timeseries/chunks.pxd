@@ -4,7 +4,8 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 cdef enum:
     SAMPLE_BITS = 128  # in a plain chunk
-    COMPRESSED_BYTES_MAX = 1 << 16  # of a stream, whatever CHUNK_SIZE is. Its samples take up to 64 times that when decoded
+    COMPRESSED_BYTES_MAX = 1 << 16  # of a stream, whatever CHUNK_SIZE is
+    SAMPLES_MAX = 1 << 16  # as in the largest plain chunk: decoding one must fit in the headroom of a full node
 
 
 cdef struct Sample:

@@ -27,7 +27,6 @@ cdef extern from * nogil:
 
 cdef enum:
     FIRST_CAPACITY = 32
-    SAMPLES_MAX = 1 << 16  # as in the largest plain chunk: decoding one must fit in the headroom of a full node
     PADDING_BYTES = 32  # more than one sample and one read, for a stream that has not been checked
     WORD_BITS_MAX = 56  # that one read has, wherever it starts
     ONES_MAX = 6

@@ -37,7 +37,7 @@ from node.engine.timeseries.buckets cimport (
     bucket_last, bucket_start, has_samples, later,
 )
 from node.engine.timeseries.chunks cimport (
-    COMPRESSED_BYTES_MAX, SAMPLE_BITS, Chunk, Sample, Tail, bits_of, checked_chunk, double_from, next_part, stream_of,
+    COMPRESSED_BYTES_MAX, SAMPLE_BITS, SAMPLES_MAX, Chunk, Sample, Tail, bits_of, checked_chunk, double_from, next_part, stream_of,
 )
 from node.engine.timeseries.labels cimport Name, label_name, label_value
 from node.engine.timeseries.value cimport (
@@ -317,7 +317,7 @@ cdef void _append_chunk(Series* series, Chunk* chunk) noexcept nogil:
     cdef size_t bit = 0
     cdef Chunk* part
     cdef Tail tail
-    if chunk.is_plain or chunk.size <= COMPRESSED_BYTES_MAX:
+    if chunk.is_plain or (chunk.size <= COMPRESSED_BYTES_MAX and chunk.count <= SAMPLES_MAX):
         insert_chunk(series, series.chunk_count, chunk)
         return
     while (part := next_part(chunk, &bit, &tail)) != NULL:

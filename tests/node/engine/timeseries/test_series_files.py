@@ -91,12 +91,17 @@ def test_a_damaged_payload_is_refused_or_is_a_sound_series(client: Any, key: str
     assert taken > 20
 
 
-@pytest.mark.parametrize(("count", "chunks"), [(2, 1), (65_536, 1), (65_537, 2), (600_000, 10)])
-def test_a_large_compressed_chunk_is_loaded_in_parts(client: Any, count: int, chunks: int) -> None:
+@pytest.mark.parametrize(
+    ("size_kb", "count", "chunks"),
+    [(1024, 2, 1), (1024, 65_536, 1), (1024, 65_537, 2), (1024, 600_000, 10), (64, 262_000, 4)],
+)
+def test_a_large_compressed_chunk_is_loaded_in_parts(
+    client: Any, size_kb: int, count: int, chunks: int
+) -> None:
     def length(number: int) -> bytes:
         return b"\x80" + number.to_bytes(4, "big")
 
-    size = 1 << 20
+    size = size_kb << 10
     client.call("TS.CREATE", "k", "CHUNK_SIZE", size)
     head = client.call("DUMP", "k").rpartition(b"\x02" + length(size))[0]
     fields = b"".join(b"\x02" + length(number) for number in (size, count, 2 * count + 4, *[0] * 7))
@@ -105,5 +110,5 @@ def test_a_large_compressed_chunk_is_loaded_in_parts(client: Any, count: int, ch
     info = _without_sizes([], client.call("TS.INFO", "k"))
     assert (info[b"chunkCount"], info[b"chunkSize"], info[b"lastTimestamp"]) == (chunks, size, count - 1)
     client.call("TS.ADD", "k", count, 5)
-    assert client.call("TS.RANGE", "k", "-", "+", "AGGREGATION", "count", size) == [[0, b"%d" % (count + 1)]]
+    assert client.call("TS.RANGE", "k", "-", "+", "AGGREGATION", "count", 10**6) == [[0, b"%d" % (count + 1)]]
     assert client.call("TS.RANGE", "k", count - 1, "+") == [[count - 1, b"0"], [count, b"5"]]
