@@ -27,7 +27,7 @@ from node.client.output cimport UNREAD_BYTES, append_output, count_chunks, move_
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
-from node.engine.core.long_names cimport event_reserve_bytes
+from node.engine.core.long_names cimport can_copy
 
 from node.resp.encode import RESP2, RESP3
 
@@ -312,10 +312,10 @@ cdef class Client:
             return
         if is_parallel:
             self.alert_worker()
-        if self.depth:
+        if self.depth and can_copy(size, 2):
             append(&self.pending_pushes, data, size)
             return
-        if self.unsent_bytes() + size > UNREAD_BYTES and not can_allocate(size + event_reserve_bytes()):
+        if self.depth or (self.unsent_bytes() + size > UNREAD_BYTES and not can_allocate(size)):
             self.has_overflowed = True
         elif not self.is_holding():
             append_output(&self.output, data, size)

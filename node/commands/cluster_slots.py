@@ -6,8 +6,11 @@ Source: https://valkey.io/commands/cluster-flushslot/; the errors are those of V
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from gossip.slots import SLOT_COUNT
-from node.base.errors import CommandError
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
+from node.base.free_memory import can_allocate
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import read_ranges, slot_argument
@@ -23,6 +26,15 @@ from node.replication.service import Replication
 from node.resp.encode import OK
 
 KEYS_PER_DEL = 128
+_NAME_COPIES = 4  # in the list of keys, and on the way to the log
+
+
+def _check_memory(client: Client, slots: Iterable[int]) -> None:
+    """Raises CommandError if the long key names of these slots cannot be copied."""
+    filled = [database for database in client.databases if database.count]
+    size = sum(table.long_name_bytes() for slot in slots for each in filled if (table := each.slots[slot]))
+    if size and not (client.from_primary or client.is_loader or can_allocate(_NAME_COPIES * size)):
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
 
 
 def _drop(
@@ -61,6 +73,7 @@ def flushslot(
         )
     slot = slot_argument(argv[2])
     later = flushes_later(config, argv[3:])
+    _check_memory(client, [slot])
     propagated: list[Propagated] = []
     for database in client.databases:
         keys = _drop(client, database, slot, b"del", lazyfree if later else None)
@@ -92,6 +105,7 @@ def trimslots(access: ClusterAccess, lazyfree: LazyFree, client: Client, argv: l
         for slot in slots:
             if slot in own:
                 raise CommandError(b"ERR the slot %d is served by this node" % slot)
+    _check_memory(client, slots)
     for database in client.databases:
         for slot in slots if database.count else ():
             _drop(client, database, slot, b"", lazyfree)

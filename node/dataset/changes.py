@@ -16,6 +16,9 @@ Propagated = tuple[int, list[bytes]]
 """A command as it is propagated, with its database index."""
 
 SinkFunction = Callable[[int, bytes], None]
-"""Reads the propagation log: takes a database index and commands, encoded as arrays of bulk strings."""
+"""Reads the propagation log: takes a database index and commands, encoded as arrays of bulk strings.
+
+It gets b"" in place of long commands that there is no memory to copy.
+"""
 
 Watcher = Callable[[list[Change]], None]

@@ -256,8 +256,7 @@ class Database(Keyspace):
         self.count -= len(partition)
         self.expiries.forget_slot(slot)
         if self.field_expiries.at:
-            for key in partition:
-                self.field_expiries.discard(key)
+            self.field_expiries.discard_all(partition)
         self.slots_replaced([slot])
         return partition
 

@@ -14,6 +14,7 @@ from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport enter_node_lock, is_parallel, leave_node_lock
 from node.client.modes cimport NO_SLOT
 from node.client.output cimport UNREAD_BYTES, iovec, share_output
+from node.client.overflow cimport overflow
 from node.engine.core.blob cimport Blob, release_blob
 from node.engine.core.buffer cimport append, clear, close, reserve
 from node.engine.core.crc16 cimport slot_in, slot_of
@@ -263,8 +264,7 @@ cdef void _check_unread(Call call) noexcept nogil:
     if can_allocate(size):
         return
     cdef bint was_held = enter_node_lock()
-    call.client.has_overflowed = True
-    call.client.proceed()
+    overflow(call.client)
     leave_node_lock(was_held)
 
 

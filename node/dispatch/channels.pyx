@@ -14,6 +14,7 @@ a shard has them, so only its primary delivers them to relays and to clients of 
 from libc.string cimport strlen
 
 from node.client.modes cimport CHANNEL, PATTERN, SHARD_CHANNEL
+from node.client.overflow cimport overflow_all
 from node.client.topics cimport (
     Walk, add_interest, add_topic, close_topics, drop_interest, find_interest, find_topic, next_topic, open_topics, pin_all, unpin,
     unpin_all,
@@ -22,6 +23,7 @@ from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.patterns cimport add_pattern, close_patterns, match_patterns, open_patterns
 from node.engine.core.buffer cimport KEPT_BYTES, append, clear, close, exempt_buffer
 from node.engine.core.crc16 cimport slot_of
+from node.engine.core.long_names cimport can_copy
 
 from functools import cache
 
@@ -169,6 +171,9 @@ cdef class Channels:
         if audience == NULL:
             return 0
         cdef Py_ssize_t count = audience.interests.count
+        if not can_copy(message.channel_size + message.size, 2):
+            overflow_all(audience)
+            return count
         out.size = 0
         if message.size > KEPT_BYTES:  # other workers may evict meanwhile
             exempt_buffer(out)

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """Notifies tracking clients of changed keys: the clients that cached a key, and those in BCAST mode.
 
-`node.dispatch.tracking` explains the design.
+`node.dispatch.tracking` explains the design. If there is no memory for a message with long names, it invalidates all keys instead.
 """
 
 from libc.stdint cimport uint64_t
@@ -16,6 +16,7 @@ from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.channels cimport hears_from_primary
 from node.dispatch.tracked_keys cimport holder_at
 from node.engine.core.buffer cimport append, clear, close
+from node.engine.core.long_names cimport can_copy
 from node.engine.core.records cimport INTEGER, free_record, integer_of, key_bytes, key_of
 from node.engine.core.table cimport close_table, find, following, open_table, store_at
 from node.registry.command cimport BLOCKING
@@ -27,6 +28,8 @@ cdef const char* _BROKEN = b">2\r\n$21\r\ntracking-redir-broken\r\n"
 cdef enum:
     NOBODY = 0  # in place of the id of a key's writer
     ALL_KEYS = 0  # in place of a number of keys
+    PUSH_COPIES = 3  # of a name: in `_push`, which grows by half, and in the output
+    ALL_COPIES = PUSH_COPIES + 1  # also in `_names`
 
 
 cdef class Invalidation:
@@ -76,12 +79,16 @@ cdef class Invalidation:
 
     cdef void changed(self, const Change* change, int64_t writer) noexcept nogil:
         cdef const Length* length
+        cdef const Topic* prefix
         cdef size_t index = 0
         if _is_silent(change.event):
             return
         self._forget(change.key, change.size, writer)
         while (length := length_at(&self._prefixes, index, change.size)) != NULL:
-            if find_topic(&self._prefixes, change.key, length.size) != NULL:
+            prefix = find_topic(&self._prefixes, change.key, length.size)
+            if prefix != NULL and not can_copy(change.size, 1 + ALL_COPIES):
+                _invalidate_all(self, prefix)
+            elif prefix != NULL:
                 store_at(
                     &self._changed, find(&self._changed, change.key, change.size, change.hashed), change.key, change.size,
                     change.hashed, INTEGER, <const char*> &writer, 8,
@@ -100,13 +107,15 @@ cdef class Invalidation:
         cdef uint64_t id
         if record == NULL:
             return
-        append_bulk(&self._names, key, size)
+        cdef bint is_named = can_copy(size, ALL_COPIES)
+        if is_named:
+            append_bulk(&self._names, key, size)
         while id := holder_at(record, position):
             position += 1
             client = self._find(id)
             if client != NULL and (<Client> client).tracked is not None and not (<Client> client).tracked.broadcasts:
                 if _writer_id(<Client> client) != writer or not (<Client> client).tracked.no_loop:
-                    self._notify(<Client> client, 1)
+                    self._notify(<Client> client, 1 if is_named else ALL_KEYS)
         free_record(record)
         clear(&self._names)
 
@@ -135,7 +144,7 @@ cdef class Invalidation:
         if not is_resp3 and not (client.tracked.redirect_id and (<Client> target).is_subscribed):
             return
         append(push, _PUSH if is_resp3 else _MESSAGE, strlen(_PUSH if is_resp3 else _MESSAGE))
-        if count != ALL_KEYS:
+        if count != ALL_KEYS and can_copy(self._names.size, PUSH_COPIES):
             append_length(push, c"*", count)
             append(push, self._names.start, self._names.size)
         elif is_resp3:
@@ -201,6 +210,9 @@ cdef class Invalidation:
         while each != NULL:
             not_by = _writer_id(<Client> each.holder) if (<Client> each.holder).tracked.no_loop else -1
             if not_by != encoded_for:
+                if not can_copy(_name_bytes(records, count), ALL_COPIES):
+                    _invalidate_all(self, prefix)
+                    return
                 encoded, encoded_for = self._encode(records, count, not_by), not_by
             if encoded and not hears_from_primary(<Client> each.holder):
                 self._notify(<Client> each.holder, encoded)
@@ -215,6 +227,21 @@ cdef class Invalidation:
                 append_bulk(&self._names, key_of(records[at]), key_bytes(records[at]))
                 encoded += 1
         return encoded
+
+
+cdef void _invalidate_all(Invalidation invalidation, const Topic* prefix) noexcept nogil:
+    cdef const Interest* each = prefix.interests.first
+    while each != NULL:
+        if not hears_from_primary(<Client> each.holder):
+            invalidation._notify(<Client> each.holder, ALL_KEYS)
+        each = each.next
+
+
+cdef inline size_t _name_bytes(const char** records, size_t count) noexcept nogil:
+    cdef size_t at, size = 0
+    for at in range(count):
+        size += key_bytes(records[at])
+    return size
 
 
 cdef inline int64_t _writer_id(Client client) noexcept nogil:

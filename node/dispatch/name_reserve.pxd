@@ -1,11 +1,15 @@
 """Which large requests the reserve for long names allows: see node.engine.core.long_names."""
 
+from libc.stdint cimport uint64_t
+
 from node.base.free_memory cimport can_allocate
 from node.base.state cimport MAXMEMORY, ServerState
 from node.dispatch.call cimport Call
 from node.dispatch.memory_limit cimport adds_data, may_evict
 from node.engine.core.long_names cimport LONG_NAME_BYTES, NAME_COPIES, RESERVED_COPIES, reserve_bytes
 from node.engine.core.memory cimport counted_bytes
+from node.engine.core.table cimport record_at
+from node.engine.core.values cimport part_due_ms
 from node.engine.request cimport LARGE_BYTES, Located
 
 cdef enum:
@@ -25,6 +29,7 @@ cdef inline bint leaves_name_reserve(Call call, ServerState state, bint copies_n
     """Whether a large request may run. `copies_names`: even a read or a deletion may copy its keys' names."""
     cdef size_t named_bytes = 0, new_bytes = 0, needed_bytes
     cdef const Located* key
+    cdef const uint64_t* entry
     cdef int number, arg
     if call.from_primary or call.client.is_loader or call.client.moves_slots:
         return True
@@ -33,7 +38,10 @@ cdef inline bint leaves_name_reserve(Call call, ServerState state, bint copies_n
         arg = call.keys()[number]
         if call.sizes[arg] >= LONG_NAME_BYTES:
             named_bytes, key = named_bytes + call.sizes[arg], call.locate(arg)
-            if may_evict(call.command.flags) and call.db.entry_of(call.argv[arg], call.sizes[arg], key.slot, key.hashed) == NULL:
+            entry = call.db.entry_of(call.argv[arg], call.sizes[arg], key.slot, key.hashed)
+            if entry != NULL:  # only DEL and the like leave expired fields alone
+                copies_names |= not call.command.is_split() and 0 < part_due_ms(record_at(entry)) <= call.now_ms
+            elif may_evict(call.command.flags):
                 new_bytes += call.sizes[arg]
     cdef size_t value_bytes = call.size_on_wire() - min(named_bytes, call.size_on_wire())
     if new_bytes:

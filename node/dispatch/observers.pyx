@@ -23,6 +23,7 @@ from node.base.parallel cimport add_count, ensure_node_lock
 from node.base.quoting cimport QUOTED_BYTES_MAX, write_quoted
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
+from node.client.overflow cimport overflow
 from node.dispatch.blocking cimport Waiter
 from node.engine.core.buffer cimport KEPT_BYTES, append, clear, close, reserve
 from node.engine.core.numbers cimport write_integer
@@ -128,8 +129,7 @@ cdef class Observers:
             return
         if call.size_on_wire() > KEPT_BYTES and not can_allocate(2 * QUOTED_BYTES_MAX * call.request_bytes):
             for at in range(list_len(self.monitors)):
-                (<Client> list_item(self.monitors, at)).has_overflowed = True
-                (<Client> list_item(self.monitors, at)).proceed()
+                overflow(<Client> list_item(self.monitors, at))
             return
         line.size = 0
         append(line, b"+", 1)

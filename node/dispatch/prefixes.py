@@ -11,11 +11,12 @@ from os.path import commonprefix
 from typing import Any
 
 Tree = list[Any]
+Function = Callable[[bytes | memoryview], None]
 
 _PREFIX, _FUNCTIONS, _NEXT_BYTES, _FIRST_CHILD = range(4)
 
 
-def add_function(tree: Tree, prefix: bytes, function: Callable[[bytes], None]) -> None:
+def add_function(tree: Tree, prefix: bytes, function: Function) -> None:
     if not tree:
         tree += b"", [], b""
     node = tree
@@ -30,7 +31,7 @@ def add_function(tree: Tree, prefix: bytes, function: Callable[[bytes], None]) -
     node[_FUNCTIONS].append(function)
 
 
-def remove_function(tree: Tree, prefix: bytes, function: Callable[[bytes], None]) -> None:
+def remove_function(tree: Tree, prefix: bytes, function: Function) -> None:
     node, parent, at = tree, tree, 0
     while (size := len(node[_PREFIX])) < len(prefix):
         parent, at = node, node[_NEXT_BYTES].index(prefix[size])

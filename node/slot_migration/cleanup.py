@@ -28,12 +28,19 @@ Lifted = list[tuple[Database, Partition]]
 class SlotCleanup:
     """Deletes the keys of slots that other nodes now own.
 
-    `propagate` comes from node.dispatch.propagation; `wanted` is set when there is work.
+    `propagate` comes from node.dispatch.propagation, and `delete_long_names` from node.dispatch.effects.
+    `wanted` is set when there is work.
     """
 
-    def __init__(self, databases: list[Database], propagate: Callable[[int, list[bytes]], None]) -> None:
+    def __init__(
+        self,
+        databases: list[Database],
+        propagate: Callable[[int, list[bytes]], None],
+        delete_long_names: Callable[[int, Partition], int],
+    ) -> None:
         self._databases = databases
         self._propagate = propagate
+        self._delete_long_names = delete_long_names
         self._slots: dict[int, Lifted] = {}
         self._keys: list[bytes] = []  # the remaining keys of one bucket of `_partition`
         self._next_bucket = 0
@@ -104,6 +111,7 @@ class SlotCleanup:
         database, partition = lifted[0]
         if partition is not self._partition:
             self._partition, self._keys, self._next_bucket = partition, [], 0
+            self.count -= self._delete_long_names(database.index, partition)
         if not self._keys:
             self._keys, _ = partition.bucket(self._next_bucket)
             self._next_bucket += 1

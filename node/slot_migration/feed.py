@@ -17,6 +17,7 @@ from typing import NamedTuple
 from hiredis import pack_command
 
 from gossip.slots import SLOT_COUNT, SlotSet
+from node.base.free_memory import can_allocate
 from node.dataset.changes import SinkFunction
 from node.dataset.database import Database
 from node.dataset.downgrade import encoded_for_older, known_to_older
@@ -30,6 +31,8 @@ from node.slot_migration.runs import by_receiver
 Take = Callable[[bytes], None]
 
 _AT_ONE_NODE = (Route.HERE, Route.AT_ONCE, Route.ANYWHERE)
+_UNCHECKED_BYTES = 2 << 20
+_SENT_COPIES = 3  # of a change, while it is encoded and spooled
 
 # Twice as fast as node.resp.encode.command. (Its type stub declares only one argument.)
 encode: Callable[[tuple[bytes, ...]], bytes] = pack_command  # type: ignore[assignment]
@@ -82,7 +85,8 @@ class FeedReceiver:
 class ChangeFeed:
     """Passes the changes to migrating slots to their exports.
 
-    `sinks` is the list from node.dispatch.propagation; `table` returns the command table.
+    `sinks` is the list from node.dispatch.propagation; `table` returns the command table. The
+    `on_loss` callbacks run when changes, of any slots, are lost for lack of memory.
     """
 
     def __init__(
@@ -93,6 +97,7 @@ class ChangeFeed:
         self._receivers: list[FeedReceiver | None] = [None] * SLOT_COUNT  # now, so a move evicts nothing
         self._slots = SlotSet()  # that have a receiver
         self._table = table
+        self.on_loss: list[Callable[[], None]] = []
         self._unchecked: dict[bytes, Command] = {}  # the single-key commands that all receivers have
 
     def begin(
@@ -125,19 +130,33 @@ class ChangeFeed:
 
     def take(self, db_index: int, data: bytes) -> None:
         """The sink."""
+        if not data:
+            self._report_loss()
         for receiver, taken in by_receiver(
             data, self._unchecked, self._receivers, self._databases[db_index].only_slot
         ):
             if receiver is None:
                 self._take_one(db_index, taken)
-            else:
+            elif len(taken) < _UNCHECKED_BYTES or self._check_memory(len(taken)):
                 receiver.select(db_index)
                 receiver.take(encoded_for_older(taken) if receiver.is_older else taken)
+
+    def _check_memory(self, size_bytes: int) -> bool:
+        """Whether a long change can be sent."""
+        if not (has_memory := can_allocate(_SENT_COPIES * size_bytes)):
+            self._report_loss()
+        return has_memory
+
+    def _report_loss(self) -> None:
+        for callback in self.on_loss:
+            callback()
 
     def _take_one(self, db_index: int, args: list[bytes]) -> None:
         slots = slots_of(self._databases[db_index], self._table().resolve(args, declared=True), args)
         receiver = self._receivers[slots[0]] if slots else None
         if receiver is None:
+            return
+        if (size_bytes := sum(map(len, args))) >= _UNCHECKED_BYTES and not self._check_memory(size_bytes):
             return
         sent = known_to_older(args) if receiver.is_older else args
         if sent is None:

@@ -77,6 +77,7 @@ class MigrationSource:
         self._slot_pause = slot_pause
         self._recorded = recorded
         self._feed = feed
+        feed.on_loss.append(lambda: self._end_all("There is no memory to copy a long change"))
         self._timers = context.timers
         self._loop = context.loop
         self._scripting = scripting

@@ -1,5 +1,6 @@
 """See long_names.pyx."""
 
+from node.base.free_memory cimport can_allocate
 from node.engine.core.table cimport Table
 
 cdef enum:
@@ -11,5 +12,8 @@ cdef enum:
 cdef void count_name(Table* table, size_t size, int sign) noexcept nogil
 cdef void forget_names(Table* table) noexcept nogil
 cdef size_t reserve_bytes() noexcept nogil
-cdef void set_published_name(size_t size) noexcept nogil
-cdef size_t event_reserve_bytes() noexcept nogil
+
+
+cdef inline bint can_copy(size_t size, size_t copies) noexcept nogil:
+    """Whether there is memory for copies of a name, or of a message with names."""
+    return size < LONG_NAME_BYTES or can_allocate(copies * size)

@@ -1,9 +1,11 @@
 # cython: language_level=3
 """The free memory that a node reserves for copies of long key names.
 
-Events, tracking, indexes, modules, snapshots and moves copy a name, and cannot refuse to. So the tables of databases count their
+Events, tracking, indexes, modules, snapshots and moves copy a name. So the tables of databases count their
 long names, and large writes leave room for RESERVED_COPIES of them all, since they may expire together. Nothing is allocated for
 that. Reads, loads and replication ignore the reserve. node.dispatch.name_reserve admits new names.
+
+The reserve may therefore be missing when a key expires. Code that copies its name then asks `can_copy`, and has a fallback.
 """
 
 from libc.stdint cimport int32_t, int64_t
@@ -11,11 +13,7 @@ from libc.stdint cimport int32_t, int64_t
 from node.base.atomics cimport add_int64, peek_int64
 from node.engine.core.counted_table cimport CountedTable
 
-cdef enum:
-    EVENT_COPIES = 3  # that the next channel or a tracking client may need beyond those of this message
-
 cdef int64_t _total_mb = 0
-cdef size_t _published_bytes = 0  # under the node's lock
 
 
 cdef void count_name(Table* table, size_t size, int sign) noexcept nogil:
@@ -33,14 +31,3 @@ cdef void forget_names(Table* table) noexcept nogil:
 
 cdef size_t reserve_bytes() noexcept nogil:
     return RESERVED_COPIES * <size_t> max(peek_int64(&_total_mb), 0) << 20
-
-
-cdef void set_published_name(size_t size) noexcept nogil:
-    """The length of the name whose event is being published, which may have left its table; 0 afterwards."""
-    global _published_bytes
-    _published_bytes = size
-
-
-cdef size_t event_reserve_bytes() noexcept nogil:
-    """The part of the reserve that the subscribers' copies of an event may not take."""
-    return EVENT_COPIES * _published_bytes

@@ -296,6 +296,10 @@ cdef class Table:
         """Moves all records of `other` into this table. The tables must have no key in common."""
         absorb(self.data, other.data)
 
+    def long_name_bytes(self):
+        """About the size of the long names that it has, or had when it left its database."""
+        return <size_t> max((<CountedTable*> self.data).long_names_mb, 0) << 20
+
     def table_bytes(self):
         """Memory of the table, without its records."""
         return sizeof(CountedTable) + table_bytes(self.data)

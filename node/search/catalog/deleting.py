@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from gossip.slots import SLOT_COUNT
-from node.base.errors import CommandError
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
 from node.base.steps import Steps
 from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
@@ -75,7 +75,7 @@ class Deletions:
         """Returns the keys to delete now, and whether they are the last. Raises CommandError."""
         request, progress = self._running.pop(client, (0, None))
         if not client.may_block or client.from_primary:
-            return index.keys(), True
+            return _copied(index.keys()), True
         if progress is None or request != client.total_commands:  # an error has ended the earlier one
             self._running = {other: each for other, each in self._running.items() if not other.closing}
             progress = DeletionProgress(index.schema.identity)
@@ -129,16 +129,24 @@ class BatchQuery:
         return OK
 
 
+def _copied(keys: list[bytes | memoryview]) -> list[bytes]:
+    """Raises CommandError if there was no memory for one of these names."""
+    copies = [key for key in keys if isinstance(key, bytes)]
+    if len(copies) < len(keys):
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
+    return copies
+
+
 def _read_batch(index: Index, slots: bytes, count: int, position: int, size: int) -> _Batch:
     """Returns about `size` of the `count` keys in these slots."""
     index.delay_purge()
     if count <= size:
-        return _Batch((count and index.documents.keys_in(slots, 0, _NUMBERS)) or [], 0, 0)
+        return _Batch(_copied((count and index.documents.keys_in(slots, 0, _NUMBERS)) or []), 0, 0)
     keys: list[bytes] = []
     for _ in range(_READS_MAX):
         more = index.documents.keys_in(slots, position, size)
         position = 0 if more is None else position + size
-        keys += more or ()
+        keys += _copied(more or [])
         if more is None or len(keys) >= size:
             break
     return _Batch(keys, max(count - len(keys), 1), position)  # only a read of all numbers is the last

@@ -180,7 +180,7 @@ class Index:
                 counts[term] = count
         return counts
 
-    def keys(self) -> list[bytes]:
+    def keys(self) -> list[bytes | memoryview]:
         at_once(self.scanned())
         return self.documents.keys_in(_ALL_SLOTS, 0, 1 << 31) or []
 
@@ -396,7 +396,7 @@ class Index:
             while not self._unscanned and vectors.drop_unclaimed():
                 yield
 
-    def _update(self, keys: list[bytes]) -> Steps[None]:
+    def _update(self, keys: list[bytes | memoryview]) -> Steps[None]:
         """Empties the list."""
         self.indexer.enqueue(keys)
         keys.clear()

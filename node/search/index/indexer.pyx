@@ -13,6 +13,7 @@ A worker thread calls this with the node's lock and the key's slot. Queries run 
 """
 
 cimport cython
+from cpython.memoryview cimport PyMemoryView_GET_BUFFER
 from libc.stdint cimport INT64_MAX, UINT16_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcpy
 
@@ -29,6 +30,7 @@ from node.engine.json.items cimport (
 )
 from node.engine.json.numbers cimport double_in
 from node.engine.json.value cimport is_document
+from node.engine.keyspace.field_expiry cimport take_expiry
 from node.engine.keyspace.partition cimport Table
 from node.engine.zsets.geohash cimport Location, cell_of, is_location
 from node.search.index.documents cimport NO_DOC, Document, Documents
@@ -297,12 +299,13 @@ cdef class Indexer:
         self._report(0, 0)
 
     def enqueue(self, list keys not None):
-        """Keeps the keys with a prefix of the index for `update_some`, in exempt memory."""
-        cdef bytes key
+        """Keeps the keys with a prefix of the index for `update_some`, in exempt memory. A memoryview cannot wait."""
         cdef size_t size
         exempt_buffer(&self._queue)
         for key in keys:
-            if key.startswith(self.prefixes):
+            if type(key) is not bytes:
+                self.update(key)
+            elif (<bytes> key).startswith(self.prefixes):
                 size = len(key)
                 append(&self._queue, <const char*> key, size)
                 append(&self._queue, &size, sizeof(size))
@@ -325,32 +328,38 @@ cdef class Indexer:
         close(&self._queue)
         return False
 
-    cpdef update(self, bytes key):
+    cpdef update(self, key):
+        """`key` is a memoryview if there is no memory to copy it. It then leaves the index."""
+        cdef bint is_copy = type(key) is bytes
+        cdef const char* name = <const char*> <bytes> key if is_copy else <const char*> PyMemoryView_GET_BUFFER(key).buf
         cdef Documents documents = self._documents
         cdef size_t size = len(key)
-        cdef uint64_t hashed = hash_of(key, size), fingerprint
-        cdef uint64_t* entry = documents.db.entry_of(key, size, documents.db.slot_for(key, size), hashed)
+        cdef uint64_t hashed = hash_of(name, size), fingerprint
+        cdef uint64_t* entry = documents.db.entry_of(name, size, documents.db.slot_for(name, size), hashed)
         cdef const char* record = NULL if entry == NULL else record_at(entry)
-        cdef uint32_t old = documents.of_key(key, size, hashed), doc = old
+        cdef uint32_t old = documents.of_key(name, size, hashed), doc = old
         cdef float score = self._score
         cdef int language = self._language
         cdef size_t value_bytes = size
         cdef bint is_complete
         cdef Column column
         if record == NULL or not (is_document(record) if self._is_json else is_hash(record)):
-            return self._remove(key, hashed, old)
+            return self._remove(name, size, hashed, old)
+        if not is_copy:
+            self._count_failure(_shown(Span(name, size)), b"", b"OOM The system has too little memory for a key name of this size")
+            return self._remove(name, size, hashed, old)
         cdef int64_t start_ns = now_ns()
         if not self._is_json and next_expiry(record):
             self._watch_fields(key, record)
         if not self._read(key, record, &score, &language):
-            return self._remove(key, hashed, old)
+            return self._remove(name, size, hashed, old)
         fingerprint = _mixed(language, xxh3_64(&score, sizeof(score)))
         for column in self.columns:
             fingerprint = column.fingerprint(fingerprint)
         if old == NO_DOC or documents.all[old].fingerprint != fingerprint:
             if old != NO_DOC:
                 documents.remove(old, hashed)
-            doc = documents.add(key, size, hashed)
+            doc = documents.add(name, size, hashed)
             documents.all[doc].fingerprint, documents.all[doc].score = fingerprint, score
             is_complete = self._add_columns(key, record, old, doc, language)
             for column in self.columns:
@@ -359,7 +368,7 @@ cdef class Indexer:
             documents.all[doc].bulk = min(1 + value_bytes // BULK_BYTES, <size_t> UINT16_MAX)
             documents.bulk += documents.all[doc].bulk
             if not is_complete:
-                return self._remove(key, hashed, doc)
+                return self._remove(name, size, hashed, doc)
             self._measure()
         documents.all[doc].expire_at_ms = expiry_of(record) if record[0] & TIMED else INT64_MAX
         documents.has_expiries |= record[0] & TIMED != 0
@@ -402,14 +411,14 @@ cdef class Indexer:
             self.field_expiries.set(key, due_ms)
         return 0
 
-    cdef _remove(self, bytes key, uint64_t hashed, uint32_t old):
+    cdef _remove(self, const char* key, size_t size, uint64_t hashed, uint32_t old):
         cdef Column column
         if old != NO_DOC:
             self._documents.remove(old, hashed)
-            self.field_expiries.discard(key)
+            take_expiry(self.field_expiries, key, size, hashed)
             for column in self.columns:
                 if column.kind == VECTOR:
-                    (<Vectors> column.store).put(old, NO_DOC, key, NULL, 0)
+                    (<Vectors> column.store).put(old, NO_DOC, key, size, NULL, 0)
             self._measure()
 
     cdef bint _add_columns(self, bytes key, const char* record, uint32_t old, uint32_t doc, int language) except -1:
@@ -447,7 +456,7 @@ cdef class Indexer:
             column.source.remember(doc, texts if column.is_one_string else NULL)
         if column.kind == VECTOR:
             vectors = <Vectors> column.store
-            vectors.put(old, doc, key, <const float*> column.values.start, column.values.size // vectors.graph.vector_bytes)
+            vectors.put(old, doc, key, len(key), <const float*> column.values.start, column.values.size // vectors.graph.vector_bytes)
         elif column.kind in (NUMERIC, GEO):
             (<Numbers> column.store).begin(doc, not column.is_missing and not column.values.size)
             for at in range(column.values.size // sizeof(double)):

@@ -30,4 +30,4 @@ cdef class Vectors:
 
     cdef void read_blob(self, const char* blob, float* to) noexcept
     cdef bint prepare(self, float* vector) noexcept
-    cdef int put(self, uint32_t old, uint32_t doc, bytes key, const float* vectors, size_t count) except -1
+    cdef int put(self, uint32_t old, uint32_t doc, const char* key, size_t size, const float* vectors, size_t count) except -1

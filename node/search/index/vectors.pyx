@@ -173,7 +173,7 @@ cdef class Vectors:
             give_form(FLOATS, vector, self.graph.dimensions, self._scratch.start + self.graph.vector_bytes, &peak)
         return is_finite
 
-    cdef int put(self, uint32_t old, uint32_t doc, bytes key, const float* vectors, size_t count) except -1:
+    cdef int put(self, uint32_t old, uint32_t doc, const char* key, size_t size, const float* vectors, size_t count) except -1:
         """Replaces the vectors of the key's `old` document with those of its new one. Either may be NO_DOC."""
         cdef Owner* left = _first_of(self, old)
         cdef Owner* last = NULL
@@ -185,13 +185,13 @@ cdef class Vectors:
         if left != NULL:
             (<Owner**> self._first.start)[old] = NULL
         elif self._unclaimed.count:
-            left = _claim(self, key, len(key))
+            left = _claim(self, key, size)
         while doc != NO_DOC and self._first.size <= doc * sizeof(owner):  # even without vectors, as in `SortKeys.add`
             append(&self._first, &owner, sizeof(owner))
         for at in range(count):
             point = Point(<const char*> (vectors + at * self.graph.dimensions), 0)
             if (owner := _take_equal(&self.graph, &left, point.vector)) == NULL:
-                record = _new_owner(key, len(key), self.graph.count)
+                record = _new_owner(key, size, self.graph.count)
                 owner = _owner(record)
                 if self.graph.links_max:
                     point.peak = _length_of(&self.graph, point.vector)

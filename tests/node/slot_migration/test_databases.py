@@ -97,7 +97,9 @@ def test_a_slot_that_is_gone_is_deleted_in_every_database(
     keys = [b"{a}%d" % number for number in range(2 * DELETE_BATCH)]
     fill(client, 0, *keys)
     fill(client, 3, b"{a}0", b"{b}")
-    cleanup = SlotCleanup(node.databases, lambda index, args: propagated.append((index, args)))
+    cleanup = SlotCleanup(
+        node.databases, lambda index, args: propagated.append((index, args)), node.effects.delete_long_names
+    )
     assert cleanup.take(SLOTS) == len(keys) + 1 == cleanup.pending(SLOTS)
     assert count_in_slots(node.databases, SLOTS) == 0
     while cleanup.work(0.001):
