@@ -32,7 +32,7 @@ from ctl.snapshot import Address, keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.text import name_of
 from ctl.verify.execute.content import content_of
-from ctl.verify.execute.oversized import OUTLINE, Pieces, UnreadableError, plan_pieces
+from ctl.verify.execute.oversized import OUTLINE, Pieces, UnreadableError, fits_whole, plan_pieces
 from ctl.verify.execute.reading import (
     State,
     ask_keys,
@@ -169,6 +169,9 @@ class Comparison:
     async def settle(self) -> VerifyReport:
         """Compares the undecided keys again. It reads nothing else."""
         ours = set(self._undecided.values())
+        for db, key in self._undecided.keys() - self._unread:  # pieces would prolong a write pause
+            if self._oversized.get((db, key), OUTLINE).length and await fits_whole(self._sides(db), key):
+                del self._oversized[db, key]
         self._suspects = {location: _SuspectKey() for location in self._undecided}
         self._undecided, self._is_idle = {}, True
         await self._recheck()
@@ -272,9 +275,12 @@ class Comparison:
                 self.report.tolerated.update(tolerated)
                 return suspects
 
+    def _sides(self, db: int) -> list[tuple[ServerReader, int]]:
+        return [(self.source, db), (self.copy, self.selection.target_db(db) or 0)]
+
     async def _batches(self, db: int, keys: list[bytes]) -> list[list[bytes]]:
         """Each oversized value has one of its own. It keeps its pieces, since its digest depends on them."""
-        sides = (self.source, db), (self.copy, self.selection.target_db(db) or 0)
+        sides = self._sides(db)
         batches, large = await in_batches(sides, keys)
         for key in sorted(large) if self.splits_oversized else ():
             self._ever_oversized.add((db, key))  # even if its DUMP fits, that may outlast a pause

@@ -68,6 +68,10 @@ async def plan_pieces(sides: Sequence[tuple[ServerReader, int]], key: bytes) -> 
     raise UnreadableError
 
 
+async def fits_whole(sides: Sequence[tuple[ServerReader, int]], key: bytes) -> bool:
+    return not any([await _shortage(side, db, key) for side, db in sides])
+
+
 async def read_pieces(side: ServerReader, db: int, key: bytes, pieces: Pieces) -> ValueSummary | None:
     """None if the key is absent. Its parts begin with those of the outline. Raises UnreadableError."""
     outline = await _read_outline(side, db, key)

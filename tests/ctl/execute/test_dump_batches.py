@@ -18,6 +18,7 @@ from ctl.execute.replication_link import open_link
 from ctl.execute.slots.eviction_watch import EvictionWatch
 from ctl.execute.slots.slot_move import KeyConflictError, KeyMover, MoveRoute
 from ctl.snapshot import Address
+from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.oversized import Pieces, read_pieces
 from ctl.verify.execute.reading import read_states
 from ctl.verify.execute.side import open_server
@@ -315,6 +316,29 @@ def test_a_busy_value_above_the_room_refuses_a_replica(
         assert "gave its own snapshot" in said
         assert "'large'" in ctl("failover", replica.address, "--addr", primary.address, status=1)
         ctl("failover", replica.address, "--addr", primary.address, SHOAL_TRUST_REPLICAS="1")
+
+
+def test_a_cutover_reads_no_pieces_in_its_pause_once_there_is_room(
+    run: Callable[..., str], full: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    add_large_value(full)
+    settle, has_room = Comparison.settle, False
+
+    async def after_a_write(*arguments: Any) -> Any:
+        assert not has_room
+        full.call("BITFIELD", "large", "INCRBY", "u32", 0, 1)
+        return await read_pieces(*arguments)
+
+    async def with_room(comparison: Comparison) -> Any:
+        nonlocal has_room
+        has_room = True
+        full.call("CONFIG", "SET", "maxmemory", 0)
+        return await settle(comparison)
+
+    monkeypatch.setattr("ctl.verify.execute.reading.read_pieces", after_a_write)
+    monkeypatch.setattr(Comparison, "settle", with_room)
+    run("import", "--cutover", "--match", "large", "--yes")
+    assert has_room
 
 
 async def test_pieces_shift_the_expiry_times_of_fields() -> None:
