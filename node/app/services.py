@@ -58,7 +58,6 @@ from node.key_migration.restore_jobs import RestoreJobs
 from node.key_migration.service import KeyMigrator
 from node.key_migration.targets import TargetPool
 from node.memory.client_eviction import ClientEviction
-from node.memory.client_state import ClientState
 from node.memory.compression import Compression
 from node.memory.defrag import Defrag
 from node.memory.eviction import Eviction
@@ -536,7 +535,7 @@ class Services:
             migrations=self.migrations,
             queries=self.search.memory,
             indexes=self.search,
-            client_state=ClientState(self.clients, self.tracking.invalidation.keys, self.scripting.scripts),
+            tracked_keys=self.tracking.invalidation.keys,
             apply_removed=self.apply_changes,
         )
         self.usage_marks = UsageMarks(self.context, self.eviction, self.replication, self.aof.writer)

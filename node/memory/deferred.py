@@ -16,7 +16,7 @@ from node.dispatch.effects import first_use_bytes
 USE_BYTES = 4  # of a key's LRU/LFU data
 _READERS_BYTES = 2 << 20  # for the connections and first commands of clients that return during a scan
 _ROOM_SHARE = 0.1  # of the limit: the most that a surplus leaves free
-_WARM_BYTES = 2 << 20  # what a process allocates only after its load, such as the replies to COMMAND
+_WARM_BYTES = 2 << 20  # what a process allocates only after its load, such as the buffers of its threads
 _HOVER_SHARE = 0.05  # of the limit: a full cache may be above it for a moment
 _SPARE_BYTES = 64 << 20  # of the machine's or container's memory
 
@@ -144,12 +144,14 @@ class DeferredEntries:
 class DataUsage(NamedTuple):
     """The memory that counts toward maxmemory, and the surplus that does not.
 
-    `other_bytes` is what a copy gets only later: search indexes, clients' state and the backlog.
+    `other_bytes` is what a copy may get only later: search indexes, the backlog, subscriptions, tracked
+    keys, and the `object_bytes` of Python's objects, such as connections and scripts.
     """
 
     key_bytes: int
     other_bytes: int
     surplus_bytes: int
+    object_bytes: int = 0
 
 
 class DeferredSurplus:
@@ -164,32 +166,41 @@ class DeferredSurplus:
         self._original = DataUsage(0, 0, 0)
         self.size_bytes = self.most_bytes = self._needed_bytes = 0
 
-    def compare(self, key_bytes: int, original: DataUsage, error_bytes: int) -> None:
-        """Both must describe the same data. `key_bytes` may be too high by `error_bytes`, or lack
+    def _key_bytes(self, own: DataUsage) -> int:
+        """Includes the objects beyond the original's, since modules' values consist of them."""
+        return own.key_bytes + own.surplus_bytes + max(own.object_bytes - self._original.object_bytes, 0)
+
+    def compare(self, own: DataUsage, original: DataUsage, error_bytes: int) -> None:
+        """Both must describe the same data. Our keys' size may be too high by `error_bytes`, or lack
         `_WARM_BYTES`. Within those bounds the original's surplus stands, or every restart would shift it.
         """
-        size_bytes = key_bytes - original.key_bytes
+        self._original = original
+        size_bytes = self._key_bytes(own) - original.key_bytes
         missing_bytes = original.surplus_bytes - size_bytes
-        if error_bytes and not original.surplus_bytes and size_bytes > _WARM_BYTES:
-            missing_bytes = _WARM_BYTES // 2  # the usual amount, since no earlier surplus shows it
         if 0 < missing_bytes <= min(size_bytes, _WARM_BYTES):
             size_bytes += missing_bytes
-            original = DataUsage(key_bytes - size_bytes, original.other_bytes + missing_bytes, size_bytes)
-        self._original = original
+            self._original = original._replace(
+                key_bytes=original.key_bytes - missing_bytes, other_bytes=original.other_bytes + missing_bytes
+            )
         self.most_bytes = max(size_bytes - error_bytes, min(size_bytes, original.surplus_bytes), 0)
         self.size_bytes = self.most_bytes
 
-    def usage(self, key_bytes: int, other_bytes: int, limit_bytes: int) -> DataUsage:
-        """The original's other memory is still expected, as far as it has room."""
+    def for_copies(self, own: DataUsage, limit_bytes: int) -> DataUsage:
+        """The original's other memory is still expected. Reads can take such memory above the limit, but
+        the keys have fitted all the same.
+        """
+        other_bytes, object_bytes = own.other_bytes, own.object_bytes
         if self.size_bytes:
-            other_bytes = max(other_bytes, min(self._original.other_bytes, limit_bytes - key_bytes))
-        return DataUsage(key_bytes, other_bytes, self.size_bytes)
+            other_bytes = max(other_bytes, self._original.other_bytes)
+            object_bytes = max(object_bytes, self._original.object_bytes)
+        other_bytes = min(other_bytes, max(limit_bytes - own.key_bytes, 0))
+        return own._replace(other_bytes=other_bytes, object_bytes=object_bytes)
 
-    def fit(self, key_bytes: int, limit_bytes: int, margin_bytes: int) -> None:
+    def fit(self, own: DataUsage, limit_bytes: int, margin_bytes: int) -> None:
         """Eviction frees `margin_bytes` beyond the limit, and that must remain room for writes."""
         usable_bytes = limit_bytes - self._original.other_bytes
         room_bytes = min(usable_bytes - self._original.key_bytes, int(_ROOM_SHARE * limit_bytes))
-        over_bytes = key_bytes - usable_bytes
+        over_bytes = self._key_bytes(own) - usable_bytes
         wanted_bytes = max(over_bytes + max(room_bytes, 2 * margin_bytes), 0)
         has_fitted = room_bytes >= -_HOVER_SHARE * limit_bytes
         self._needed_bytes = min(wanted_bytes, self.most_bytes) if has_fitted else 0

@@ -64,17 +64,18 @@ from typing import TYPE_CHECKING, Protocol
 from node.base.state import StateFlag
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.topics import topics_bytes
 from node.config import table as directives
 from node.config.checks import existing_databases
 from node.context import NodeContext
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.snapshot_waits import SnapshotWaits
+from node.dispatch.tracked_keys import TrackedKeys
 from node.engine.core import templates
 from node.engine.core.memory import counted_bytes
 from node.engine.keyspace.eviction import KeyEvictor
 from node.engine.keyspace.repack import RepackWalk
-from node.memory.client_state import ClientState
 from node.memory.compression import Compression
 from node.memory.deferred import (
     USE_BYTES,
@@ -152,7 +153,7 @@ class Eviction:
         migrations: Migrations | None,
         queries: QueryMemoryUsage,
         indexes: Indexes,
-        client_state: ClientState,
+        tracked_keys: TrackedKeys,
         apply_removed: Callable[[], None],
     ) -> None:
         self._config = context.config
@@ -169,7 +170,7 @@ class Eviction:
         self._apply_removed = apply_removed
         self._queries = queries
         self._indexes = indexes
-        self._client_state = client_state
+        self._tracked_keys = tracked_keys
         self._is_purging = False
         self._timers = context.timers
         self._propagation = propagation
@@ -293,13 +294,17 @@ class Eviction:
     def surplus_bytes(self) -> int:
         return self._surplus.size_bytes
 
-    def data_usage(self) -> DataUsage:
+    def usage_for_copies(self) -> DataUsage:
+        return self._surplus.for_copies(self._usage(self.not_counted_bytes()), self._limit_bytes)
+
+    def _usage(self, not_counted_bytes: int) -> DataUsage:
+        object_bytes = max(self._watch.object_bytes() - self._queries.charged_bytes, 0)
         other_bytes = self._indexes.live_bytes() - self._vacant_bytes() - self._entries.size_bytes
         other_bytes += self._replication.backlog_reserve.counted_bytes()
-        other_bytes += self._client_state.size_bytes()
+        other_bytes += topics_bytes() + self._tracked_keys.size_bytes + object_bytes
         stale_bytes = self._counted_dead_bytes() + self._indexes.dropped_bytes()
-        used_bytes = self._watch.limited_bytes() - self.not_counted_bytes() - stale_bytes
-        return self._surplus.usage(used_bytes - other_bytes, other_bytes, self._limit_bytes)
+        used_bytes = self._watch.limited_bytes() - not_counted_bytes - stale_bytes
+        return DataUsage(used_bytes - other_bytes, other_bytes, self._surplus.size_bytes, object_bytes)
 
     def follow_original(self, original: DataUsage | None) -> None:
         """Takes what the present data needed on the node that they came from; None if that is unknown."""
@@ -307,15 +312,14 @@ class Eviction:
         if original is not None:
             self._measure_objects()
             loader_bytes = _LOADER_BYTES if StateFlag.LOADING in self._server_state else 0
-            self._surplus.compare(self.data_usage().key_bytes, original, loader_bytes)
+            self._surplus.compare(self._usage(self.not_counted_bytes()), original, loader_bytes)
             self._fit_surplus()
 
     def _fit_surplus(self) -> None:
         """Queries and snapshots count here, since their estimates must not pass for freed memory."""
         if self._surplus.most_bytes:
-            passing_bytes = self.not_counted_bytes() - self._lasting_bytes() + self._queries.charged_bytes
-            key_bytes = self.data_usage().key_bytes + self._surplus.size_bytes + passing_bytes
-            self._surplus.fit(key_bytes, self._limit_bytes, self._margin_bytes if self._evicts else 0)
+            usage = self._usage(self._lasting_bytes() - self._queries.charged_bytes)
+            self._surplus.fit(usage, self._limit_bytes, self._margin_bytes if self._evicts else 0)
 
     def settle_surplus(self) -> None:
         """Called every second. Only a fresh measurement with complete indexes shows what has been freed."""

@@ -23,7 +23,7 @@ from node.persistence.aof.writer import AofWriter
 from node.replication.service import Replication
 
 _FIELD = USAGE.rstrip()
-_FIGURES = b"%d %d %d"  # of a `DataUsage`
+_FIGURES = b"%d %d %d %d"  # of a `DataUsage`
 _AOF_GAP_BYTES = 16 << 10  # replaying a mark costs as much as 30 short commands
 _STEP_BYTES = 256 << 10  # a smaller change waits for `_PERIOD_MS`
 _PERIOD_MS = 1000
@@ -97,8 +97,8 @@ class UsageMarks:
         """None if the node needs no marks."""
         if not self._config[directives.MAXMEMORY]:
             return None
-        usage = self._eviction.data_usage()
-        self._has_begun |= usage.key_bytes > _SMALL_BYTES
+        usage = self._eviction.usage_for_copies()
+        self._has_begun |= usage.key_bytes + usage.object_bytes > _SMALL_BYTES
         return usage if self._has_begun else None
 
     def take_fields(self, aux: Mapping[bytes, bytes]) -> None:
@@ -114,7 +114,7 @@ class UsageMarks:
 
 
 def _parse(figures: bytes) -> DataUsage | None:
-    match [parse_integer(word) for word in figures.split()]:
-        case [int(key_bytes), int(other_bytes), int(surplus_bytes), *_]:
-            return DataUsage(key_bytes, other_bytes, surplus_bytes)
+    match [*map(parse_integer, figures.split()), 0]:  # the fourth is optional
+        case [int(key_bytes), int(other_bytes), int(surplus_bytes), int(object_bytes), *_]:
+            return DataUsage(key_bytes, other_bytes, surplus_bytes, object_bytes)
     return None

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from address_space import room_of
-from shoal.testing import Node
+from shoal.testing import Cluster, Node
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -57,6 +57,13 @@ def fill(client: redis.Redis, share: float) -> None:
 def add_shrunken(client: redis.Redis, kind: str) -> None:
     while counted(client) < 0.4:
         client.eval("local c, k = redis.call, KEYS[1] " + SHRUNKEN[kind], 1, next(NAMES))
+
+
+def add_packed(client: redis.Redis) -> None:
+    """Sorted sets that grow when they are loaded without listpacks."""
+    client.config_set("zset-max-listpack-entries", 128)
+    for _ in range(1500):
+        client.zadd(next(NAMES), {number: number for number in range(100)})
 
 
 def follow(replica: Node, primary: Node) -> None:
@@ -135,9 +142,7 @@ def test_a_restart_with_larger_encodings_evicts_nothing(file: str) -> None:
     config = CONFIG | {"zset-max-listpack-entries": 0, "appendonly": "no" if file == "RDB" else "yes"}
     with Node(config=config | {"aof-use-rdb-preamble": "yes" if file == "AOF" else "no"}) as node:
         client = connect(node)
-        client.config_set("zset-max-listpack-entries", 128)
-        for _ in range(1500):
-            client.zadd(next(NAMES), {number: number for number in range(100)})
+        add_packed(client)
         if file != "RDB":
             client.bgrewriteaof()
             wait_until(lambda: not client.info()["aof_rewrite_in_progress"])
@@ -168,9 +173,7 @@ def test_the_originals_backlog_and_connections_hide_no_surplus() -> None:
                 connections.enter_context(connect(node)).ping()
                 client.set("hot", bytes(20_000))
 
-        client.config_set("zset-max-listpack-entries", 128)
-        for _ in range(1500):
-            client.zadd(next(NAMES), {number: number for number in range(100)})
+        add_packed(client)
         follow(replica, node)
         use()
         fill(client, 0.95)
@@ -198,9 +201,7 @@ def leave_state(client: redis.Redis, state: str) -> None:
 def test_the_state_of_the_originals_clients_hides_no_surplus(state: str) -> None:
     with Node(config=CONFIG | {"zset-max-listpack-entries": 0}) as node:
         client = connect(node)
-        client.config_set("zset-max-listpack-entries", 128)
-        for _ in range(1500):
-            client.zadd(next(NAMES), {number: number for number in range(100)})
+        add_packed(client)
         with connect(node) as other:
             leave_state(other, state)
             fill(client, 0.95)
@@ -209,6 +210,38 @@ def test_the_state_of_the_originals_clients_hides_no_surplus(state: str) -> None
         with connect(node) as other:
             leave_state(other, state)
             assert_has_the_originals_room(client)
+
+
+def test_the_clients_of_a_proxy_port_hide_no_surplus() -> None:
+    config = CONFIG | {"zset-max-listpack-entries": 0}
+    with Cluster(shards=1, replicas=0, proxy=True, config=config) as cluster, ExitStack() as connections:
+        [node] = cluster.nodes
+        client = redis.Redis(port=node.port, db=1, socket_timeout=60)
+
+        def use() -> None:
+            for _ in range(600):
+                connections.enter_context(redis.Redis(port=cluster.proxy_port)).get("key")
+
+        add_packed(client)
+        use()
+        fill(client, 0.95)
+        client.save()
+        node.restart()
+        connections.close()
+        use()
+        assert_has_the_originals_room(client)
+
+
+def test_reads_that_took_the_original_above_its_limit_cost_no_keys_at_a_restart() -> None:
+    with Node(config=CONFIG | {"zset-max-listpack-entries": 0}) as node:
+        client = connect(node)
+        add_packed(client)
+        fill(client, 0.95)
+        leave_state(client, "tracked keys")
+        assert counted(client) > 1.05
+        client.save()
+        node.restart()
+        assert_has_the_originals_room(client)
 
 
 def test_the_keys_of_a_writable_replica_are_no_surplus() -> None:
