@@ -24,7 +24,7 @@ from random_commands.histories import Operation, record, steps_of, violation
 from random_commands.moving_slot import IN_CLUSTER
 from random_commands.nodes import Node, Servers
 from random_commands.seeds import seeds
-from random_commands.settings import directives
+from random_commands.settings import compression, directives
 from random_commands.valkey import steps_for, without_redis_fields
 from shoal import testing
 
@@ -53,6 +53,7 @@ def run_crowd(primary: Node, replica: Node, seed: int, is_wanted: Callable[[Step
     primary.configure(
         [*(each for each in directives(seed) if each[0] not in SAME_EVERYWHERE), (b"appendonly", b"yes")]
     )
+    primary.call(*compression(seed))
     replica.ask([[b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0"], [b"REPLICAOF", *primary.address]])
     wait_for_replica(primary, replica)
     wait_for_snapshots(primary)
