@@ -29,6 +29,7 @@ from ctl.execute.deployment import Deployment
 from ctl.execute.durable import required_replicas
 from ctl.execute.fix import apply_repairs
 from ctl.execute.fleet import Fleet
+from ctl.execute.full_disks import changes_topology, require_surviving_copies
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.execute.journal import at_work, unfinished
 from ctl.execute.only_copy import require_other_copies
@@ -227,6 +228,8 @@ async def build(
     no capacity for what it would get.
     """
     require_able_holders(snapshot, steps)
+    if changes_topology(steps):
+        await require_surviving_copies(fleet, snapshot)
     await require_other_copies(fleet, snapshot, steps)
     moves = [step for step in steps if isinstance(step, Move)]
     required = await required_replicas(fleet, snapshot)

@@ -23,6 +23,7 @@ from ctl.commands.successors import replica_comparison
 from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
 from ctl.execute.fleet import Fleet
+from ctl.execute.full_disks import require_surviving_copies
 from ctl.execute.gather import require_own_addresses
 from ctl.execute.local.old_files import keep_overridden
 from ctl.execute.successors import SuccessorCheck
@@ -103,6 +104,7 @@ def command(
         risks = voter_risks(snapshot, voter_steps(snapshot, planned.voters))
         for text in (f"{lost_majority(snapshot)}, so the voters are replaced too.", FORCE_WARNING, *risks):
             warn(stderr(), text)
+    run(lambda: _require_writable_disks(where, snapshot))
     if mode == "graceful":
         require_complete(snapshot, planned.replica.node_id)
         notes = _compare(where, snapshot, planned, timeout, as_json=as_json)
@@ -135,6 +137,11 @@ def command(
     if planned.stays_down:
         _require_serving(run(lambda: look(where)), planned.replica, overridden=planned.voters is not None)
     _show(planned, report, notes, as_json=as_json)
+
+
+async def _require_writable_disks(where: ClusterTarget, snapshot: ClusterSnapshot) -> None:
+    async with where.fleet() as fleet:
+        await require_surviving_copies(fleet, snapshot)
 
 
 def _compare(

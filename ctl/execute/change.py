@@ -28,6 +28,7 @@ from ctl.execute.default_user import password_rules
 from ctl.execute.deployment import Deployment
 from ctl.execute.drill_lock import require_no_drill
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
+from ctl.execute.full_disks import changes_topology, require_surviving_copies
 from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, read, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.old_files import require_spare_files
@@ -388,6 +389,8 @@ class ChangeRunner:
 
     async def forward(self) -> None:
         left = [(number, step) for number, step in enumerate(self._change.steps) if number not in self._done]
+        if changes_topology(step for _, step in left):
+            await require_surviving_copies(self._context.fleet, await self._context.look())
         if removals := [step for _, step in left if isinstance(step, Move | Leave)]:
             await require_other_copies(self._context.fleet, await self._context.look(), removals)
             for step in removals:

@@ -22,6 +22,7 @@ Source: redis.conf, cluster-config-file.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 from collections.abc import Callable, Sequence
@@ -33,6 +34,7 @@ from gossip.errors import NodesConfError
 from gossip.state import ClusterState
 from node.base.folder import Folder
 from node.base.platform import sync_data
+from node.cluster.disk_reserve import DiskReserve
 from node.cluster.preallocation import PreallocatedSpace
 
 SECTOR_BYTES = 512
@@ -56,9 +58,8 @@ class NodesFile:
         self._folder = Folder(os.path.dirname(path) or ".")
         self._descriptor = -1
         self._retired: list[int] = []  # descriptors of versions that were replaced
-        self._reserve: PreallocatedSpace | None = (
-            None  # preallocated space for lines appended to the current version
-        )
+        self._additions: PreallocatedSpace | None = None  # for lines appended to the current version
+        self._reserve = DiskReserve(self._folder)
         self._last_line = (0, b"")  # of the current version: its offset and contents
         self._version = self._synced_version = 0
         self._before_sync = before_sync  # called in the thread that syncs
@@ -90,11 +91,34 @@ class NodesFile:
 
     def save(self, state: ClusterState, *, fsync: bool) -> None:
         """Replaces the file. Raises NodesFileError on a disk error; the old version then remains."""
-        temporary = f"{self._name}.{os.getpid()}.tmp"
-        descriptor, data, directory = -1, nodes_conf.dump(state), self._folder.descriptor()
+        temporary, data, is_full = f"{self._name}.{os.getpid()}.tmp", nodes_conf.dump(state), False
+        while True:
+            try:
+                descriptor = self._replace(temporary, data, fsync=fsync)
+                break
+            except OSError as failed:
+                is_full = failed.errno in (errno.ENOSPC, errno.EDQUOT)
+                if not (is_full and self._reserve.release_some()):
+                    raise NodesFileError(f"Can't write {self.path}: {failed.strerror}") from failed
+        self._retired.append(self._descriptor)
+        # After a sync, closing them takes no further wait.
+        if fsync or is_full or len(self._retired) > RETIRED_MAX:
+            _close_all(self._retired)
+            self._retired = []
+        self._descriptor = descriptor
+        self._close_additions()
+        self._reserve.fill(len(data), temporary)
+        offset = data.rindex(b"\n", 0, -1) + 1
+        self._last_line = offset, data[offset:]
+        self._version += 1
+        if fsync:
+            self._synced_version = self._version
+
+    def _replace(self, temporary: str, data: bytes, *, fsync: bool) -> int:
+        """Returns the new version's descriptor. Raises OSError."""
+        directory, flags = self._folder.descriptor(), os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
+        descriptor = os.open(temporary, flags, 0o644, dir_fd=directory)
         try:
-            flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-            descriptor = os.open(temporary, flags, 0o644, dir_fd=directory)
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(data)
             if fsync:
@@ -104,30 +128,19 @@ class NodesFile:
             os.rename(temporary, self._name, src_dir_fd=directory, dst_dir_fd=directory)
             if fsync:
                 self._sync_directory()
-        except OSError as failed:
-            if descriptor >= 0:
-                os.close(descriptor)
+        except OSError:
+            os.close(descriptor)
             with suppress(OSError):
                 os.unlink(temporary, dir_fd=directory)
-            raise NodesFileError(f"Can't write {self.path}: {failed.strerror}") from failed
-        self._retired.append(self._descriptor)
-        if fsync or len(self._retired) > RETIRED_MAX:  # after a sync, closing them takes no further wait
-            _close_all(self._retired)
-            self._retired = []
-        self._descriptor = descriptor
-        self._close_reserve()
-        offset = data.rindex(b"\n", 0, -1) + 1
-        self._last_line = offset, data[offset:]
-        self._version += 1
-        if fsync:
-            self._synced_version = self._version
+            raise
+        return descriptor
 
     def save_epochs(self, state: ClusterState) -> None:
         """Writes the epochs, the only changes since `save`, and syncs. Raises NodesFileError."""
         offset, old = self._last_line
         line = nodes_conf.with_epochs(old, state)
         fits = len(line) == len(old) and offset % SECTOR_BYTES + len(line) <= SECTOR_BYTES
-        if not (fits and self._reserve is None and self._is_in_place()):
+        if not (fits and self._additions is None and self._is_in_place()):
             self.save(state, fsync=True)
             return
         try:
@@ -155,9 +168,9 @@ class NodesFile:
         """
         if len(slots) <= ADDED_MAX:
             with suppress(OSError):
-                if self._reserve is None:
-                    self._reserve = PreallocatedSpace(self._descriptor)
-                if self._reserve.add(nodes_conf.added_lines(state, slots)):
+                if self._additions is None:
+                    self._additions = PreallocatedSpace(self._descriptor)
+                if self._additions.add(nodes_conf.added_lines(state, slots)):
                     return
         self.save(state, fsync=False)  # this raises if a disk error persists
 
@@ -181,13 +194,13 @@ class NodesFile:
         return sync
 
     def _take_in_additions(self, state: ClusterState) -> None:
-        if self._reserve is not None:
+        if self._additions is not None:
             self.save(state, fsync=False)
 
-    def _close_reserve(self) -> None:
-        if self._reserve is not None:
-            self._reserve.close()
-            self._reserve = None
+    def _close_additions(self) -> None:
+        if self._additions is not None:
+            self._additions.close()
+            self._additions = None
 
     def close(self, state: ClusterState, *, unsaved: bool = False) -> None:
         """Releases the file; `unsaved`: the state has changed since it was written."""
@@ -196,7 +209,8 @@ class NodesFile:
                 if unsaved:
                     self.save(state, fsync=False)
                 self._take_in_additions(state)
-            self._close_reserve()
+            self._close_additions()
+            self._reserve.close()
             _close_all([*self._retired, self._descriptor])
             self._retired, self._descriptor = [], -1
 

@@ -1,0 +1,50 @@
+"""Redis and Valkey exit if they cannot write nodes.conf, which every change of members, roles or slots needs.
+
+Shoal holds space back for that file. It is not asked, since older versions would exit at the question.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ctl.execute.call import call_each
+from ctl.execute.fleet import Fleet
+from ctl.plan.change import Attach, Failover, Join, Leave, Move, Step
+from ctl.plan.steps import PlanError
+from ctl.snapshot import ClusterSnapshot, Member
+from ctl.text import listed
+from node.resp.client import ReplyError
+
+_BEHAVIOR = b"cluster-config-save-behavior"
+
+
+def changes_topology(steps: Iterable[Step]) -> bool:
+    return any(isinstance(step, Move | Join | Leave | Attach | Failover) for step in steps)
+
+
+async def require_surviving_copies(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
+    """Raises PlanError if such a change would end every running node that has some shard's keys."""
+    primaries = () if snapshot.has_sentinels else snapshot.slot_owners
+    shards = (_with_keys([primary, *snapshot.replicas_of(primary.node_id)]) for primary in primaries)
+    others = {copies[0]: copies[1:] for copies in shards if copies}
+    for first in await _unable_to_save(fleet, others):
+        if await _unable_to_save(fleet, others[first]) == others[first]:
+            names = listed(member.name for member in (first, *others[first]))
+            raise PlanError(
+                f"{names} cannot write nodes.conf, and would exit without saving",
+                "Free some disk space there, until CLUSTER SAVECONFIG succeeds.",
+            )
+
+
+def _with_keys(members: Iterable[Member]) -> list[Member]:
+    return [member for member in members if member.view and member.view.key_count]
+
+
+async def _unable_to_save(fleet: Fleet, members: Iterable[Member]) -> list[Member]:
+    asked = {each.view.address: each for each in members if each.view and not each.server.startswith("shoal")}
+    answers = await call_each(fleet, [*asked], ("CLUSTER", "SAVECONFIG"))
+    failed = [
+        each.node for each in answers if isinstance(each.reply, ReplyError) and "saving" in each.reply.text
+    ]
+    answers = await call_each(fleet, failed, ("CONFIG", "GET", _BEHAVIOR))
+    return [asked[each.node] for each in answers if each.reply != [_BEHAVIOR, b"best-effort"]]

@@ -1,0 +1,38 @@
+"""No change makes all copies of a shard exit because they cannot write nodes.conf."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from programs import program
+from small_clusters import Create, send
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+def prevent_new_files(port: int, folder: Path) -> None:
+    folder.mkdir()
+    send(port, f"CONFIG SET dir {folder}")
+    shutil.rmtree(folder)
+
+
+@pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server"])
+def test_changes_wait_for_a_copy_that_would_survive(
+    ctl: Any, create: Create, tmp_path: Path, server: str
+) -> None:
+    port = create(2, 1, "--server", program(server), "--node-option=enable-protected-configs=yes")
+    wait_until(lambda: send(port + 1, "DBSIZE") == 1)
+    folders, plan = {each: send(each, "CONFIG GET dir")[1] for each in (port, port + 1)}, tmp_path / "plan"
+    prevent_new_files(port, tmp_path / "gone")
+    ctl("add-node", "--replica-of", str(port), "--out", str(plan))
+    prevent_new_files(port + 1, tmp_path / "gone")
+    for line in (f"failover {port + 1}", f"add-node --replica-of {port} --dry-run", f"apply {plan}"):
+        assert "cannot write nodes.conf" in ctl(*line.split(), "--yes", status=1)
+    for each, folder in folders.items():
+        assert send(each, f"CONFIG SET dir {folder}", "DBSIZE") == 1
+    ctl("failover", str(port + 1))
