@@ -262,3 +262,15 @@ def test_a_refused_union_leaves_room_for_other_requests(node, call):
         for _ in range(3):
             assert str(call("SUNIONSTORE", "new", "a")).startswith("OOM")
         assert call("APPEND", "new", bytes(2 * MB)) == 2 * MB
+
+
+def test_the_reply_of_a_search_in_a_thread_is_checked(ready_node):
+    node = ready_node("--save", "")
+    call = node.connect().call
+    fill = (
+        "for i = 1, 15000 do redis.call('VADD', 'k', 'VALUES', 2, i, 1, i, 'EF', 1, 'SETATTR', ARGV[1]) end"
+    )
+    call("EVAL", fill, 0, '{"a":"%s"}' % ("x" * 4000))
+    with room_of(node.process.pid, 80 << 20):
+        reply = call("VSIM", "k", "ELE", 1, "COUNT", 15_000, "TRUTH", "WITHATTRIBS")
+        assert str(reply).startswith("OOM the reply is too large")

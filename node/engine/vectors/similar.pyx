@@ -300,6 +300,18 @@ cdef void _run(Work* work) noexcept nogil:
     leave_graph()
 
 
+cdef class _Answer(Request):
+    """Builds a task's reply in a handler, so that its size is checked."""
+
+    cdef Task* task
+
+
+cdef int _answer(Request request) noexcept nogil:
+    cdef Task* task = (<_Answer> request).task
+    _reply_found(request, task.graph, &task.search, &task.question)
+    return 0
+
+
 cdef class LongSearch:
     """A search that can run in any thread. All methods but `run` and `stop` are for a thread that runs alone."""
 
@@ -321,10 +333,12 @@ cdef class LongSearch:
 
     def reply(self, int version):
         """The reply for the client. Call this after the search has run."""
-        cdef Request request = Request()
-        request.version = version
+        cdef _Answer request = _Answer()
+        request.version, request.task = version, &self._task
         finish(&self._task.search)
-        _reply_found(request, self._task.graph, &self._task.search, &self._task.question)
+        request.run(_answer)
+        if request.error.size:
+            return b"-%b\r\n" % request.error.start[:request.error.size]
         return PyBytes_FromStringAndSize(request.out, request.out_bytes)
 
     def close(self):
