@@ -6,19 +6,19 @@ Source: https://valkey.io/commands/cluster-flushslot/; the errors are those of V
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from gossip.slots import SLOT_COUNT
 from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
-from node.base.free_memory import can_allocate
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import read_ranges, slot_argument
 from node.commands.server import flushes_later
 from node.config.config import Config
 from node.dataset.changes import EventClass, Propagated
-from node.dataset.database import Database
+from node.dataset.database import Database, can_list
 from node.dataset.lazyfree import LazyFree
+from node.engine.keyspace.names import name_bytes
 from node.formats.stream_marks import FLUSHED_SLOT
 from node.registry.args import integer
 from node.registry.spec import ADMIN, NO_ASYNC_LOADING, WRITE, Route, Trait, command
@@ -26,15 +26,22 @@ from node.replication.service import Replication
 from node.resp.encode import OK
 
 KEYS_PER_DEL = 128
-_NAME_COPIES = 4  # in the list of keys, and on the way to the log
 
 
-def _check_memory(client: Client, slots: Iterable[int]) -> None:
-    """Raises CommandError if the long key names of these slots cannot be copied."""
+def _can_name(client: Client, slots: Iterable[int]) -> bool:
+    """Whether there is memory for a change for each key of these slots."""
     filled = [database for database in client.databases if database.count]
-    size = sum(table.long_name_bytes() for slot in slots for each in filled if (table := each.slots[slot]))
-    if size and not (client.from_primary or client.is_loader or can_allocate(_NAME_COPIES * size)):
-        raise CommandError(NO_MEMORY_FOR_COMMAND)
+    tables = [table for slot in slots for each in filled if (table := each.slots[slot])]
+    return can_list(sum(map(len, tables)), sum(map(name_bytes, tables)))
+
+
+def _drop_unnamed(client: Client, slots: Collection[int], lazyfree: LazyFree) -> bytes:
+    """Removes the keys of these slots, and signals a change of their whole databases."""
+    for database in client.databases:
+        if database.count and (partitions := list(filter(None, map(database.lift_slot, slots)))):
+            client.changes.log.append((EventClass.DATABASE, b"", b"", database.index))
+            lazyfree.take(partitions)
+    return OK
 
 
 def _drop(
@@ -73,7 +80,10 @@ def flushslot(
         )
     slot = slot_argument(argv[2])
     later = flushes_later(config, argv[3:])
-    _check_memory(client, [slot])
+    if not _can_name(client, [slot]):
+        if client.from_primary or client.is_loader:
+            return _drop_unnamed(client, [slot], lazyfree)
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
     propagated: list[Propagated] = []
     for database in client.databases:
         keys = _drop(client, database, slot, b"del", lazyfree if later else None)
@@ -105,7 +115,8 @@ def trimslots(access: ClusterAccess, lazyfree: LazyFree, client: Client, argv: l
         for slot in slots:
             if slot in own:
                 raise CommandError(b"ERR the slot %d is served by this node" % slot)
-    _check_memory(client, slots)
+    if not _can_name(client, slots):
+        return _drop_unnamed(client, slots, lazyfree)
     for database in client.databases:
         for slot in slots if database.count else ():
             _drop(client, database, slot, b"", lazyfree)

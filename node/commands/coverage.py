@@ -5,12 +5,17 @@ from __future__ import annotations
 from xxhash import xxh3_64_digest
 
 from gossip.slots import SLOT_COUNT, SlotSet
-from node.base.errors import CommandError
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
+from node.base.free_memory import can_allocate
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
+from node.dataset.database import Database
 from node.registry import args
 from node.registry.spec import NO_AUTH, NOSCRIPT, SKIP_MONITOR, SKIP_SLOWLOG, STALE, Route, Trait, command
 from node.resp.encode import array, bulk, bulks, integer
+
+_UNCHECKED_KEYS = 10_000
+_BYTES_PER_KEY = 4 * 14  # copies of an encoded digest
 
 
 @command(
@@ -41,6 +46,22 @@ def coverage(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
             bulk((SlotSet() if is_undecided else state.me.slots).bitmap()),
             array([bulks([b"%d" % slot, target.node_id.encode()]) for slot, target in migrating.items()]),
             integer(db.count - sum(map(db.slot_count, [*migrating, *importing]))),
-            bulks([xxh3_64_digest(key) for slot in digested for key in db.slot_keys(slot, db.count)]),
+            _digests(db, digested),
         ]
     )
+
+
+def _digests(db: Database, slots: list[int]) -> bytes:
+    """An array with a hash of each key in these slots. Raises CommandError."""
+    count = sum(map(db.slot_count, slots))
+    if count > _UNCHECKED_KEYS and not can_allocate(count * _BYTES_PER_KEY):
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
+    reply = bytearray(b"*%d\r\n" % count)
+
+    def add(*names: bytes | memoryview) -> None:
+        reply.extend(b"".join([b"$8\r\n%b\r\n" % xxh3_64_digest(name) for name in names]))
+
+    for slot in slots:
+        for batch in db.slot_batches(slot, add):
+            add(*batch)
+    return bytes(reply)

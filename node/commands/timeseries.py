@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import merge
-from itertools import groupby, islice
+from itertools import chain, groupby, islice
 from operator import itemgetter, neg, pos
 from random import randrange
 
@@ -93,9 +93,8 @@ class LabelQuery:
         After a failed MIGRATE, the importing node may have copies of these whose old labels match.
         """
         moving = [slot for slot, mark in enumerate(slots) if mark == REPORTED]
-        keys = (key for slot in moving for key in client.db.slot_keys(slot, client.db.count))
         series: list[bytes] = []
-        while batch := list(islice(keys, _STEP_ROWS)):
+        for batch in chain.from_iterable(map(client.db.slot_batches, moving)):
             others = (key for key in batch if key not in matches and type(client.peek(key)) is TimeSeries)
             series += (
                 key

@@ -15,10 +15,11 @@ removed.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator
-from itertools import chain, islice
+from itertools import islice
 from typing import Any
 
 from gossip.slots import SlotSet, database_slot
+from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
 from node.base.free_memory import can_allocate
 from node.base.size_limits import DEFAULT
 from node.dataset.changes import Changes, EventClass
@@ -28,6 +29,7 @@ from node.engine.keyspace.database import Keyspace
 from node.engine.keyspace.database import Policy as Policy
 from node.engine.keyspace.field_expiry import FieldExpiries
 from node.engine.keyspace.key_expiry import KeyExpiries
+from node.engine.keyspace.names import name_batches
 from node.engine.keyspace.partition import Table
 from node.engine.keyspace.slots import Slots
 
@@ -38,6 +40,15 @@ Partition = Table
 
 _SIZE_SAMPLES = 10_000
 _UNCHECKED_BYTES = 256 * 1024
+_BATCH_KEYS = 512
+_LISTED_BYTES = 160  # for each name: its object, and its entries in lists, changes or a join
+_LISTED_COPIES = 4
+
+
+def can_list(count: int, name_bytes: int) -> bool:
+    """Whether there is memory to list names of this total length, and to send or propagate them."""
+    size_bytes = count * _LISTED_BYTES + name_bytes * _LISTED_COPIES
+    return size_bytes <= _LISTED_COPIES * _UNCHECKED_BYTES or can_allocate(size_bytes)
 
 
 def count_in_slots(databases: Iterable[Database], slots: SlotSet | tuple[int, ...]) -> int:
@@ -295,16 +306,33 @@ class Database(Keyspace):
         return len(partition) if partition else 0
 
     def slot_keys(self, slot: int, limit: int) -> list[bytes]:
-        """Up to `limit` keys of a slot."""
-        return list(islice(self.slots[slot] or (), limit))
+        """Up to `limit` keys of a slot, for a reply. Raises CommandError if there is no memory for that."""
+        keys: list[bytes] = []
+        batches, size_bytes = name_batches(lambda: self.slots[slot], min(limit, _BATCH_KEYS)), 0
+        while len(keys) < limit and (batch := next(batches, None)) is not None:
+            del batch[limit - len(keys) :]
+            keys += batch
+            size_bytes += sum(map(len, batch))
+            if not can_list(len(keys), size_bytes):
+                raise CommandError(NO_MEMORY_FOR_COMMAND)
+        return keys
+
+    def slot_batches(
+        self, slot: int, on_uncopied: Callable[[memoryview], None] | None = None
+    ) -> Iterator[list[bytes]]:
+        """The keys of a slot, which may change meanwhile. Raises CommandError: see `name_batches`."""
+        return name_batches(lambda: self.slots[slot], _BATCH_KEYS, on_uncopied)
 
     def partitions(self) -> Iterator[Partition]:
         """The non-empty partitions, in slot order."""
         return (partition for _, partition in self.slots.filled()) if self.count else iter(())
 
     def keys(self) -> Iterator[bytes]:
-        """Every key, including expired ones. The database must not change during iteration."""
-        return chain.from_iterable(self.partitions())
+        """Every key, including expired ones. The database must not change during iteration.
+
+        Raises CommandError if there is no memory for a name.
+        """
+        return (key for slot, _ in self.slots.filled() for batch in self.slot_batches(slot) for key in batch)
 
     def expire_due_fields(self, now_ms: int, limit: int, spared: Container[tuple[int, bytes]] = ()) -> int:
         """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count.

@@ -25,11 +25,10 @@ def dataset_digest(databases: Iterable[Database]) -> bytes:
         if not database.count:
             continue
         digest = mixed(digest, database.index.to_bytes(4, "big"))
-        for partition in database.partitions():
-            for key in partition:
-                if not database.can_copy(key, samples=0):
-                    raise CommandError(NO_MEMORY_FOR_COMMAND)
-                value = partition.read(key)
-                one = value_digest(value, expires=key in database.expiries, start=mixed(ABSENT, key))
-                digest = xored(digest, one)
+        for key in database.keys():  # noqa: SIM118
+            if not database.can_copy(key, samples=0):
+                raise CommandError(NO_MEMORY_FOR_COMMAND)
+            value = database.partition(database.key_slot(key)).read(key)
+            one = value_digest(value, expires=key in database.expiries, start=mixed(ABSENT, key))
+            digest = xored(digest, one)
     return digest

@@ -16,9 +16,12 @@ from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.channels cimport hears_from_primary
 from node.dispatch.tracked_keys cimport holder_at
 from node.engine.core.buffer cimport append, clear, close
+from node.engine.core.crc16 cimport slot_of
 from node.engine.core.long_names cimport can_copy
+from node.engine.core.memory cimport free
 from node.engine.core.records cimport INTEGER, free_record, integer_of, key_bytes, key_of
-from node.engine.core.table cimport close_table, find, following, open_table, store_at
+from node.engine.core.table cimport close_table, find, following, open_table, random_record, store_at
+from node.engine.scan cimport Records, scan_table
 from node.registry.command cimport BLOCKING
 
 cdef const char* _PUSH = b">2\r\n$10\r\ninvalidate\r\n"
@@ -96,9 +99,21 @@ cdef class Invalidation:
                 return
             index += 1
 
-    def forget(self, bytes key not None):
-        """Stops tracking a key and notifies the clients that cached it."""
-        self._forget(key, len(key), NOBODY)
+    def forget_random(self, uint64_t seed):
+        """Stops tracking a random key and notifies the clients that cached it. There must be one."""
+        cdef const char* record = random_record(&self.keys._table, &seed)
+        self._forget(key_of(record), key_bytes(record), NOBODY)
+
+    def forget_in_slots(self, uint64_t cursor, size_t count, is_stale):
+        """Scans about `count` keys, and forgets those whose slot `is_stale`. Returns the next cursor, 0 at the end."""
+        cdef Records found = Records(NULL, 0, 0)
+        cdef const char* record
+        cursor = scan_table(&self.keys._table, cursor, count, &found)
+        for record in found.records[:found.size]:
+            if is_stale(slot_of(key_of(record), key_bytes(record))):
+                self._forget(key_of(record), key_bytes(record), NOBODY)
+        free(found.records)
+        return cursor
 
     cdef void _forget(self, const char* key, size_t size, int64_t writer) noexcept nogil:
         cdef char* record = self.keys.take(key, size)

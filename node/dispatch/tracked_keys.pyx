@@ -5,15 +5,15 @@ A key is a record whose value is the array of client ids. The array is sorted fo
 with zeros so that it is seldom reallocated.
 """
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport UINT64_MAX, uint64_t
 from libc.string cimport memcpy, memmove, memset
 
 from node.engine.core.records cimport (
-    STRING, changed_record, free_record, key_bytes, key_of, new_record, record_bytes, value_bytes, value_of,
+    STRING, changed_record, free_record, new_record, record_bytes, value_bytes, value_of,
 )
 from node.engine.core.table cimport (
-    close_table, find, following, hash_of, insert, open_table, random_record, record_at, replace, take as take_record,
+    close_table, find, hash_of, insert, open_table, record_at, replace, take as take_record,
 )
 
 cdef enum:
@@ -107,22 +107,6 @@ cdef class TrackedKeys:
                 holders.append(id)
             free_record(record)
         return holders
-
-    def names(self):
-        """All keys."""
-        cdef size_t index = 0, position = 0
-        cdef list names = []
-        cdef char* record = following(&self._table, &index, &position)
-        while record != NULL:
-            names.append(PyBytes_FromStringAndSize(key_of(record), key_bytes(record)))
-            record = following(&self._table, &index, &position)
-        return names
-
-    def random(self, rng):
-        """A uniformly random key. The table must not be empty."""
-        cdef uint64_t state = rng.getrandbits(64)
-        cdef char* record = random_record(&self._table, &state)
-        return PyBytes_FromStringAndSize(key_of(record), key_bytes(record))
 
     def clear(self):
         """Removes all keys."""

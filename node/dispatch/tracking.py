@@ -41,7 +41,6 @@ from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.invalidation import Invalidation
-from node.engine.core.crc16 import key_slot
 from node.observe.info import Of, Size, Sources
 
 _FORGET_KEYS = 128  # per batch, when many must be dropped
@@ -58,7 +57,7 @@ class Tracking:
         self.invalidation = Invalidation()
         self._clients = clients
         self._keys = self.invalidation.keys
-        self._to_check: list[bytes] = []  # keys whose slots still need checking
+        self._cursor: int | None = None  # of the scan that checks the keys' slots
         self._is_ours: Callable[[int], bool] = lambda _slot: True
         self._replaced: set[int] = set()  # slots, until their keys have been checked
         self._is_check_due = self._is_shrinking = False
@@ -99,7 +98,6 @@ class Tracking:
         client.tracked = None
         if not self.invalidation.clients:
             self._keys.clear()
-            self._to_check.clear()
 
     # The size of the table
 
@@ -112,7 +110,7 @@ class Tracking:
         for _ in range(_FORGET_KEYS):
             if not 0 < self.invalidation.keys_max < len(self._keys):
                 return
-            self.invalidation.forget(self._keys.random(self._rng))
+            self.invalidation.forget_random(self._rng.getrandbits(64))
         if not self._is_shrinking:
             self._is_shrinking = True
             self._later(self._shrink_on)
@@ -134,8 +132,7 @@ class Tracking:
     def leave_slots(self, is_ours: Callable[[int], bool]) -> None:
         """Invalidates keys in slots that we do not own, whose changes we will not see; runs in slices."""
         self._is_ours = is_ours
-        was_idle = not self._to_check
-        self._to_check = self._keys.names()
+        was_idle, self._cursor = self._cursor is None, 0
         if was_idle:
             self._check_slots()
 
@@ -153,16 +150,17 @@ class Tracking:
 
     def _check_slots(self) -> None:
         end_s = time.monotonic() + _SLICE_S
-        keys, is_ours = self._to_check, self._is_ours
-        while keys and time.monotonic() < end_s:
-            for _ in range(min(_FORGET_KEYS, len(keys))):
-                key = keys.pop()
-                if (slot := key_slot(key)) in self._replaced or not is_ours(slot):
-                    self.invalidation.forget(key)
-        if keys:
+        while self._cursor is not None and time.monotonic() < end_s:
+            self._cursor = (
+                self.invalidation.forget_in_slots(self._cursor, _FORGET_KEYS, self._is_stale) or None
+            )
+        if self._cursor is not None:
             self._later(self._check_slots)
         elif not self._is_check_due:
             self._replaced.clear()
+
+    def _is_stale(self, slot: int) -> bool:
+        return slot in self._replaced or not self._is_ours(slot)
 
     # INFO
 

@@ -11,13 +11,14 @@ offset. So the node cannot continue that stream. A full sync drops them, and a p
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 import trio
 
 from gossip.slots import SlotSet
 from node.dataset.database import Database, Partition
 from node.engine.core.lazyfree import REPLACED
+from node.engine.keyspace.names import name_batches
 
 DELETE_BATCH = 128
 
@@ -40,10 +41,9 @@ class SlotCleanup:
     ) -> None:
         self._databases = databases
         self._propagate = propagate
-        self._delete_long_names = delete_long_names
+        self.delete_long_names = delete_long_names
         self._slots: dict[int, Lifted] = {}
-        self._keys: list[bytes] = []  # the remaining keys of one bucket of `_partition`
-        self._next_bucket = 0
+        self._batches: Iterator[list[bytes]] = iter(())  # of `_partition`
         self._partition: Partition | None = None
         self.wanted = trio.Event()
         self.count = 0
@@ -110,14 +110,9 @@ class SlotCleanup:
         lifted = self._slots[slot]
         database, partition = lifted[0]
         if partition is not self._partition:
-            self._partition, self._keys, self._next_bucket = partition, [], 0
-            self.count -= self._delete_long_names(database.index, partition)
-        if not self._keys:
-            self._keys, _ = partition.bucket(self._next_bucket)
-            self._next_bucket += 1
-        keys = self._keys
-        batch = keys[-DELETE_BATCH:]
-        del keys[-DELETE_BATCH:]
+            self._partition, self._batches = partition, name_batches(lambda: self._partition, DELETE_BATCH)
+            self.count -= self.delete_long_names(database.index, partition)
+        batch = next(self._batches, [])
         for key in batch:
             partition.free(key, REPLACED)
         if batch:

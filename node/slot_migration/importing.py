@@ -32,6 +32,8 @@ from typing import Protocol
 from gossip.records import Grant
 from node.base.integers import INT64_MAX, parse_integer
 from node.client.client import Client
+from node.dataset.database import Partition
+from node.engine.keyspace.names import name_batches
 from node.observe.stats import Stats
 from node.slot_migration import protocol
 from node.slot_migration.job import REPLICA_WAIT_S, MigrationJob, MigrationState
@@ -301,18 +303,25 @@ class Import:
             client.close()
 
 
-def deletions(staging: Staging) -> Iterator[tuple[int, list[bytes]]]:
+def deletions(
+    staging: Staging, delete_long_names: Callable[[int, Partition], object]
+) -> Iterator[tuple[int, list[bytes]]]:
     """Yields (database index, DEL command) for all staged keys, for servers that hold them as ordinary keys.
-    Empties the staging area as it goes.
+    Empties the staging area as it goes. `delete_long_names` gets each table first; names that it leaves and
+    that cannot be copied get no DEL.
     """
     for database in staging.databases:
         for slot in staging.slots if database.count else ():
             partition = database.lift_slot(slot)
             if partition is None:
                 continue
-            keys = list(partition)
-            for at in range(0, len(keys), DELETE_BATCH):
-                batch = keys[at : at + DELETE_BATCH]
-                for key in batch:
-                    partition.pop(key, None)
+            delete_long_names(database.index, partition)
+            for batch in _drained(partition):
                 yield database.index, [b"DEL", *batch]
+
+
+def _drained(partition: Partition) -> Iterator[list[bytes]]:
+    for batch in filter(None, name_batches(lambda: partition, DELETE_BATCH, lambda _name: None)):
+        for key in batch:
+            partition.pop(key, None)
+        yield batch

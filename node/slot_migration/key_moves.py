@@ -15,7 +15,7 @@ A successor knows only the keys that it has. So no client may delete a key that 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
 import trio
@@ -207,7 +207,7 @@ class KeyMoves:
         if self._epoch != before:
             for slot in filter(self._is_leaving, core.state.migrating):
                 self._inherited.add(slot)
-                self._doubt(slot, [(db.index, db.slot_keys(slot, db.count)) for db in self._databases])
+                self._doubt(slot, [])
 
     def role_changed(self) -> None:
         """On a target: a source that settles a doubt on another primary cannot close the connections here."""
@@ -241,7 +241,7 @@ class KeyMoves:
                 try:
                     await self._remove_copies(slot, keys)
                     break
-                except (LinkError, ReplyError, _NotYetError) as failed:
+                except (CommandError, LinkError, ReplyError, _NotYetError) as failed:
                     if trio.current_time() >= warn_s:
                         warn_s += WARN_AFTER_S
                         self._log.warning(f"Writes to slot {slot} wait for its migration's target: {failed}")
@@ -251,7 +251,7 @@ class KeyMoves:
                 self._loop.end_turn()
 
     async def _remove_copies(self, slot: int, keys: list[_Keys]) -> None:
-        """Raises LinkError, ReplyError, _NotYetError."""
+        """Raises CommandError, LinkError, ReplyError, _NotYetError."""
         ticket, target = self.ticket(slot), self._cluster.core.state.migrating.get(slot)
         if ticket is None or target is None or not self._peers.may_reach(target):
             raise _NotYetError("it cannot be reached")
@@ -260,12 +260,20 @@ class KeyMoves:
             if not await self.confirm(ticket):
                 raise _NotYetError("this shard confirms no writes")
             await _call_all(client, [[b"REPLCONF", b"CLOSE-SENDERS", b"%d" % slot]])
-            for db_index, names in keys:
-                for at in range(0, len(names), BATCH_KEYS):
-                    requests = [[b"SELECT", b"%d" % db_index]]
-                    for name in names[at : at + BATCH_KEYS]:
-                        requests += [[b"ASKING"], [b"DEL", name]]
-                    await _call_all(client, requests)
+            for db_index, names in self._doubtful(slot, keys):
+                requests = [[b"SELECT", b"%d" % db_index]]
+                for name in names:
+                    requests += [[b"ASKING"], [b"DEL", name]]
+                await _call_all(client, requests)
+
+    def _doubtful(self, slot: int, keys: list[_Keys]) -> Iterator[_Keys]:
+        """Yields `keys` in batches; after an election, also all keys of the slot. Raises CommandError."""
+        for db_index, names in keys:
+            for at in range(0, len(names), BATCH_KEYS):
+                yield db_index, names[at : at + BATCH_KEYS]
+        for db in self._databases if slot in self._inherited else ():
+            for names in db.slot_batches(slot):
+                yield db.index, names
 
 
 async def _call_all(client: Connection, requests: list[list[bytes]]) -> None:

@@ -14,16 +14,16 @@ lost, and tools can see it. The owner may also have deleted them since, so an op
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 
 import trio
 
 from gossip.member import Member
 from gossip.slots import SlotSet
+from node.base.errors import CommandError
 from node.base.plurals import plural
 from node.cluster.service import Cluster
 from node.context import NodeContext
-from node.dataset.database import Database, count_in_slots
+from node.dataset.database import count_in_slots
 from node.engine.core.lazyfree import REPLACED
 from node.resp.client import Client, ReplyError
 from node.resp.stream import LinkError
@@ -32,7 +32,6 @@ from node.slot_migration.peers import Peers
 from node.slot_migration.staging import Propagate
 
 RETRY_S = 1.0
-BATCH_KEYS = 1000
 MARGIN_S = 5
 """The possible error in comparing an uptime, in whole seconds, with a file's time."""
 _FOR_NOW = ("LOADING", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "MOVED", "ASK", "BUSY")
@@ -114,8 +113,9 @@ class OldKeys:
                 self._cleanup.take([slot])
                 self.slots -= SlotSet([slot])
             else:
+                await self._delete_existing(client, slot)
                 kept |= SlotSet([slot])
-        self._keep(owner, kept & self.slots)
+        self._keep(owner, SlotSet(filter(self._is_pending, kept)))
 
     def _is_pending(self, slot: int) -> bool:
         """Ask after every wait: the slot may have become ours, or the data another node's."""
@@ -130,25 +130,34 @@ class OldKeys:
         return begun_s + MARGIN_S < self.written_s
 
     async def _has_all(self, client: Client, slot: int) -> bool:
-        """Whether the owner has all our keys of the slot. If not, deletes the keys that it does have."""
-        there: list[tuple[Database, list[bytes]]] = []
-        has_all = True
+        """Whether the owner is known to have all our keys of the slot."""
+        try:
+            for database in self._databases:
+                for batch in database.slot_batches(slot):
+                    if await _existing(client, database.index, batch) != batch:
+                        return False
+        except CommandError:
+            return False
+        return True
+
+    async def _delete_existing(self, client: Client, slot: int) -> None:
+        """Deletes the keys of the slot that the owner has."""
+
+        def warn(name: memoryview) -> None:
+            self._log.warning(
+                f"No memory to compare an old key of slot {slot}: its name has {len(name)} bytes"
+            )
+
         for database in self._databases:
-            keys = database.slot_keys(slot, database.slot_count(slot))
-            for batch in _batches(keys):
+            for batch in database.slot_batches(slot, warn):
                 found = await _existing(client, database.index, batch)
-                there.append((database, found))
-                has_all &= len(found) == len(batch)
-        if has_all:
-            return True
-        for database, batch in there:
-            if batch and self._is_pending(slot):
-                for key in batch:
-                    database.free(key, slot, REPLACED)
-                database.slots_replaced([slot])
-                self._propagate(database.index, [b"DEL", *batch])
-                await trio.sleep(0)
-        return False
+                if not self._is_pending(slot):
+                    return
+                if found:
+                    for key in found:
+                        database.free(key, slot, REPLACED)
+                    database.slots_replaced([slot])
+                    self._propagate(database.index, [b"DEL", *found])
 
     def _keep(self, owner: Member, slots: SlotSet) -> None:
         if not slots:
@@ -174,8 +183,3 @@ async def _existing(client: Client, db_index: int, keys: list[bytes]) -> list[by
         if isinstance(reply, ReplyError):
             raise reply
     return [key for key, reply in zip(keys, replies, strict=True) if reply]
-
-
-def _batches(keys: list[bytes]) -> Iterator[list[bytes]]:
-    for at in range(0, len(keys), BATCH_KEYS):
-        yield keys[at : at + BATCH_KEYS]

@@ -41,6 +41,10 @@ def listener(node, *request):
     return client
 
 
+def aof_bytes(call) -> int:
+    return int(call("INFO", "persistence").partition(b"aof_current_size:")[2].split()[0])
+
+
 def expire(call, keys_left: int = 0) -> None:
     call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
     wait_until(lambda: call("DBSIZE") == keys_left)
@@ -95,6 +99,29 @@ def test_it_leaves_an_index(node, call):
         assert call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [0]
 
 
+def test_a_new_index_leaves_it_out(node, call):
+    for key in (NAME, "short"):
+        call("HSET", key, "f", 1)
+    with room(node):
+        call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
+        assert call("FT.SEARCH", "i", "*", "NOCONTENT") == [1, b"short"]
+
+
+def test_a_digest_is_refused(node, call):
+    call("SET", NAME, 1)
+    with room(node):
+        assert str(call("DEBUG", "DIGEST")).startswith("OOM")
+
+
+def test_it_leaves_a_full_tracking_table(node, call):
+    client = listener(node, "CLIENT", "TRACKING", "on")
+    for key in (NAME, NAME + b"2"):
+        client.call("GET", key)
+    with room(node):
+        assert call("CONFIG", "SET", "tracking-table-max-keys", 1) == b"OK"
+        assert list(client.reply()) == [b"invalidate", None]
+
+
 def test_its_expired_fields_wait_for_memory(node, call):
     for key in (NAME, "later"):
         call("HSETEX", key, "PX", 1, "FIELDS", 1, "f", 1)
@@ -128,8 +155,11 @@ class TestInCluster:
         return ready_node(*OPTIONS, "--cluster-enabled", "yes", "--appendonly", "yes")
 
     @pytest.fixture
-    def other(self, ready_node, call):
-        peer = ready_node(*OPTIONS, "--cluster-enabled", "yes")
+    def peer(self, ready_node):
+        return ready_node(*OPTIONS, "--cluster-enabled", "yes", "--appendonly", "yes")
+
+    @pytest.fixture
+    def other(self, peer, call):
         other = peer.connect().call
         call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         call("CLUSTER", "MEET", "127.0.0.1", peer.port)
@@ -149,20 +179,38 @@ class TestInCluster:
             wait_until(lambda: b"failed" in call("CLUSTER", "GETSLOTMIGRATIONS")[0])
             assert call("GET", "{a}") == b"1"
 
+    def test_its_import_is_discarded(self, call, peer, other):
+        call("SET", NAME, 1)
+        call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
+        call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", other("CLUSTER", "MYID"))
+        wait_until(lambda: aof_bytes(other) > len(NAME))
+        with room(peer):
+            call("CLUSTER", "CANCELSLOTMIGRATIONS")
+            wait_until(lambda: aof_bytes(other) > 2 * len(NAME))
+
+    def test_its_slot_is_trimmed(self, node, call, other):
+        call("SET", NAME, 1)
+        client = listener(node, "CLIENT", "TRACKING", "on")
+        client.call("GET", NAME)
+        with room(node):
+            assert str(call("CLUSTER", "GETKEYSINSLOT", SLOT, 1)).startswith("OOM")
+            call("CLUSTER", "DELSLOTS", SLOT)
+            assert list(client.reply()) == [b"invalidate", None]
+        with room(node):
+            assert call("DBSIZE") == 1
+            assert call("TRIMSLOTS", "RANGES", 1, SLOT, SLOT) == b"OK"
+            assert call("DBSIZE") == 0
+
     def test_its_slot_moves_away(self, node, call, other):
         call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
         call("HSETEX", NAME, "EX", 1000, "FIELDS", 1, "f", 1)
         call("HSET", "{a}", "f", 1)
-
-        def aof_bytes() -> int:
-            return int(call("INFO", "persistence").partition(b"aof_current_size:")[2].split()[0])
-
         call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
         call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", other("CLUSTER", "MYID"))
         wait_until(lambda: b"waiting-to-pause" in call("CLUSTER", "GETSLOTMIGRATIONS")[0])
-        before = aof_bytes()
+        before = aof_bytes(call)
         with room(node):
             assert str(call("CLUSTER", "FLUSHSLOT", SLOT)).startswith("OOM")
             call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
-            wait_until(lambda: call("DBSIZE") == 0 and aof_bytes() > before + len(NAME))
+            wait_until(lambda: call("DBSIZE") == 0 and aof_bytes(call) > before + len(NAME))
             assert call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [2]

@@ -21,15 +21,16 @@ from typing import NamedTuple
 import trio
 
 from gossip.slots import SlotSet
+from node.observe.python_heap import exempted
 from node.proxy.forwarding.frames import elements, text
 from node.proxy.forwarding.rounds import send
 from node.proxy.peers.pool import NoLinkError, PoolLink
 from node.proxy.peers.refusals import refusal_in
 from node.proxy.peers.retries import UNKNOWN
 from node.proxy.peers.topology import Address
-from node.proxy.sessions.gathering import ClusterClient, PartFailedError, checked, union_of
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked, union_of
 from node.proxy.sessions.handlers import gathers
-from node.resp.encode import OK, command, integer
+from node.resp.encode import OK, array, command, integer
 
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
 _PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request. "
@@ -42,7 +43,7 @@ class _Part(NamedTuple):
     slots: SlotSet
     migrating: dict[bytes, str]
     key_count: int | None
-    digests: list[bytes]
+    digests: bytes  # an encoded array
 
 
 class _Sweep:
@@ -152,11 +153,12 @@ class _Sweep:
         if is_fenced and replies.pop() != integer(1):
             raise NoLinkError  # the fence has expired
         if not link.is_native:
-            return _Part(replies[0], assumed & self._slots_of(node), {}, None, [])
+            return _Part(replies[0], assumed & self._slots_of(node), {}, None, array([]))
+        check_room(replies[-1:])
         before, (after, pairs, key_count, digests) = elements(replies[0])[0], elements(replies[-1])
         slots = SlotSet.from_bitmap(text(before)) if before == after else SlotSet()
         migrating = {text(slot): text(target).decode() for slot, target in map(elements, elements(pairs))}
-        return _Part(replies[1], slots, migrating, int(key_count[1:]), elements(digests))
+        return _Part(replies[1], slots, migrating, int(key_count[1:]), exempted(digests))
 
     def _slots_of(self, node: Address) -> SlotSet:
         member = self._cluster.topology.member_at(node)
@@ -166,7 +168,9 @@ class _Sweep:
 @gathers(b"DBSIZE")
 async def _dbsize(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     sweep = _Sweep(cluster, argv, with_digests=True)
-    moving = {digest for part in await sweep.complete() for digest in part.digests}
+    digests = [part.digests for part in await sweep.complete()]
+    check_room(digests)
+    moving = {digest for each in digests for digest in elements(each)}
     counts = [int(part.reply[1:]) if part.key_count is None else part.key_count for part in sweep.owners]
     return integer(sum(counts) + len(moving))
 

@@ -44,7 +44,7 @@ ALL_FIELDS, STEMMED_FIELDS, PHONETIC_FIELDS = range(3)
 
 _TERM_BYTES = 80
 _STEM_BYTES, _SOUND_BYTES = 190, 350  # Python's objects for one with a single word
-_STEP_KEYS = 2048
+_STEP_KEYS, _STEP_BYTES = 2048, 1 << 20
 _WEIGHTS_MAX = 256
 _PURGE_DELAY_MS = 1000
 _DEAD_BYTES_MIN = 1 << 20  # a few large documents start a purge once they leave this much
@@ -376,17 +376,26 @@ class Index:
             self._slots_left, marks, start = len(scanning), _marks_of(scanning), 0
             while (keys := self.documents.keys_in(marks, start, 8 * _STEP_KEYS)) is not None:
                 start += 8 * _STEP_KEYS
-                yield from self._update(keys)
-            keys = []
+                self.indexer.enqueue(keys)
+                keys.clear()
+                yield from self._update()
+            queued_keys = queued_bytes = 0
             if self._database.count < len(scanning) // 2:  # most slots are empty
                 visited = array("H", (slot for slot, _ in self._database.slots.filled() if marks[slot]))
             else:
                 visited = array("H", scanning)
             for done, slot in enumerate(visited):
-                keys += self._database.slots[slot] or ()
-                if len(keys) >= _STEP_KEYS or slot == visited[-1]:
-                    self._slots_left = len(scanning) * (len(visited) - done) // len(visited)
-                    yield from self._update(keys)
+                for batch in self._database.slot_batches(slot, self._update_uncopied):
+                    queued_keys, queued_bytes = queued_keys + len(batch), queued_bytes + sum(map(len, batch))
+                    self.indexer.enqueue(batch)
+                    batch.clear()
+                    if queued_keys >= _STEP_KEYS or queued_bytes >= _STEP_BYTES:
+                        queued_keys = queued_bytes = 0
+                        self._slots_left = len(scanning) * (len(visited) - done) // len(visited)
+                        yield from self._update()
+            if visited:
+                self._slots_left = len(scanning) // len(visited)
+                yield from self._update()
             self._slots_left = 0
         self.lacks_keys = self._lacks_all = False
         self.expected_bytes = 0
@@ -396,10 +405,11 @@ class Index:
             while not self._unscanned and vectors.drop_unclaimed():
                 yield
 
-    def _update(self, keys: list[bytes | memoryview]) -> Steps[None]:
-        """Empties the list."""
-        self.indexer.enqueue(keys)
-        keys.clear()
+    def _update_uncopied(self, key: memoryview) -> None:
+        if any(key[: len(prefix)] == prefix for prefix in self.indexer.prefixes):
+            self.indexer.update(key)
+
+    def _update(self) -> Steps[None]:
         while self.indexer.update_some():
             yield
         yield

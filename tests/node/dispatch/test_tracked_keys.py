@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from node.dispatch.invalidation import Invalidation
 from node.dispatch.tracked_keys import TrackedKeys
 
 
@@ -14,7 +15,8 @@ def test_against_a_model() -> None:
     """Every operation in any order: who holds what, counts, and a random key that is one of them."""
     for seed in range(20):
         rng = random.Random(seed)
-        table, model = TrackedKeys(), {}
+        invalidation = Invalidation()
+        table, model = invalidation.keys, {}
         for _ in range(1500):
             key, id = b"%d" % rng.randrange(20), rng.choice((1, 2, 3, rng.randrange(1, 400), 2**40))
             choice = rng.random()
@@ -24,23 +26,30 @@ def test_against_a_model() -> None:
             elif choice < 0.98 or not model:
                 assert table.pop(key) == sorted(model.pop(key, set())), seed
             else:
-                key = table.random(rng)
-                assert table.pop(key) == sorted(model.pop(key)), seed
-            assert sorted(table.names()) == sorted(model), seed
+                invalidation.forget_random(rng.getrandbits(64))
+                left = {key: set(ids) for key in model if (ids := table.pop(key))}
+                (gone,) = model.keys() - left.keys()
+                del model[gone]
+                assert left == model, seed
+                for key, ids in left.items():
+                    for id in ids:
+                        table.add(key, id)
             assert len(table) == len(model)
             assert table.item_count == sum(map(len, model.values()))
         table.clear()
-        assert (len(table), table.item_count, table.names()) == (0, 0, [])
+        assert (len(table), table.item_count) == (0, 0)
 
 
 def test_any_key_may_be_the_random_one() -> None:
     rng = random.Random(7)
     chosen = set()
     for _ in range(200):
-        table = TrackedKeys()
+        invalidation = Invalidation()
+        table = invalidation.keys
         for nth in range(10):
             table.add(b"%d" % nth, 1)
-        chosen.add(table.random(rng))
+        invalidation.forget_random(rng.getrandbits(64))
+        chosen.update(nth for nth in range(10) if not table.pop(b"%d" % nth))
     assert len(chosen) == 10
 
 

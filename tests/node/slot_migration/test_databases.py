@@ -85,7 +85,7 @@ def test_a_key_moves_between_staged_databases(node: Node, client: Any, propagate
         (3, [b"COPY", b"{a}", b"{a}2", b"DB", b"0"]),
     ]
     assert [database.count for database in staging.databases[:4]] == [1, 0, 0, 1]
-    assert [(index, args) for index, args in deletions(staging)] == [
+    assert [(index, args) for index, args in deletions(staging, node.effects.delete_long_names)] == [
         (0, [b"DEL", b"{a}2"]),
         (3, [b"DEL", b"{a}"]),
     ]

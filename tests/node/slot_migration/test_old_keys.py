@@ -25,7 +25,7 @@ async def test_keys_stay_if_they_are_no_longer_old(nursery, meanwhile: str) -> N
     state = cluster.core.state
     state.assigned, state.me.slots = SLOTS, SlotSet()
     state.owners_of.return_value = [(MagicMock(unreachable=False), SLOTS)]
-    context = MagicMock(databases=[MagicMock(slot_keys=lambda *_: [b"key"])])
+    context = MagicMock(databases=[MagicMock(slot_batches=lambda *_: [[b"key"]])])
     peers = MagicMock(connect=AsyncMock(return_value=owner))
     old_keys = OldKeys(context, cluster=cluster, peers=peers, cleanup=cleanup, propagate=MagicMock())
     old_keys.found(SLOTS)

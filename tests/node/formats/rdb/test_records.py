@@ -137,8 +137,8 @@ def test_a_table_is_written_as_its_keys_one_by_one(compress: bool) -> None:
                 usage = idle_s if observed == TIMES else None, freq if observed == FREQUENCIES else None
                 expected[key] = other.key(key, value, expiries.get(key), *usage)
             pieces = list(one.table(table, (uses, NOW_MS)))
-            in_scan_order = sorted(range(8), key=lambda bits: f"{bits:03b}"[::-1])
-            keys = dict.fromkeys(key for bits in in_scan_order for key in table.bucket(bits)[0])
+            in_scan_order = sorted(table.buckets(), key=lambda each: f"{hash(min(each)) & 7:03b}"[::-1])
+            keys = [key for bucket in in_scan_order for key in bucket]
             selection = other.select(0, key_count=len(table), expire_count=0)
             assert b"".join(pieces) == selection + b"".join(map(expected.get, keys))
             assert max(map(len, pieces)) < 64 * 1024 + 400_000

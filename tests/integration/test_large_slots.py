@@ -1,0 +1,99 @@
+"""Work on all key names of a slot neither ends a node nor evicts keys."""
+
+from __future__ import annotations
+
+import pytest
+import redis
+
+from address_space import room_of
+from connections import redis_client, wait_for_log
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+MB = 1 << 20
+SLOT = 15495  # of {a}
+COUNT = 50_000
+FILL = "for i = ARGV[1], ARGV[1] + 9999 do redis.call('SET', KEYS[1] .. i, 1) end"
+
+
+class Shards:
+    """`node` owns the slot."""
+
+    def __init__(self, new_cluster, proxy_port: int) -> None:
+        config = {"maxmemory-policy": "allkeys-lru"}
+        self.peer, self.node = new_cluster(
+            2, config, node_config=[{}, {"cluster-proxy-port": proxy_port}]
+        ).nodes
+        self.client, self.other = redis_client(self.node, protocol=2), redis_client(self.peer, protocol=2)
+        self.proxy = redis.Redis("127.0.0.1", proxy_port)
+        self.call = self.client.execute_command
+
+    def fill(self, count: int = COUNT, name_bytes: int = 1000) -> None:
+        for first in range(0, count, 10_000):
+            self.client.eval(FILL, 1, "{a}".ljust(name_bytes), first)
+
+    def open_slot(self) -> None:
+        self.other.execute_command("CLUSTER", "SETSLOT", SLOT, "IMPORTING", self.node.node_id)
+        self.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", self.peer.node_id)
+
+    def short_of_memory(self):
+        self.client.memory_purge()
+        return room_of(self.client.info()["process_id"], 40 * MB)
+
+    def limit_memory(self) -> None:
+        self.client.config_set("maxmemory", self.client.info()["used_memory"] + 5 * MB)
+
+
+@pytest.fixture
+def shards(new_cluster, free_port):
+    shards = Shards(new_cluster, free_port())
+    with shards.client, shards.other, shards.proxy:
+        yield shards
+
+
+def test_what_needs_no_list_succeeds(shards):
+    shards.fill()
+    shards.client.hset("{a}", "f", 1)
+    shards.call("TS.CREATE", "{a}series", "LABELS", "a", "b")
+    shards.open_slot()
+    with shards.short_of_memory():
+        assert shards.proxy.dbsize() == COUNT + 2
+        assert len(shards.proxy.execute_command("TS.MGET", "FILTER", "a=b")) == 1
+        shards.call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
+        assert shards.call("FT.SEARCH", "i", "*", "NOCONTENT") == [1, "{a}"]
+        assert len(set(shards.call("CLUSTER", "GETKEYSINSLOT", SLOT, 1000))) == 1000
+        shards.call("CLUSTER", "DELSLOTS", SLOT)
+        shards.call("TRIMSLOTS", "RANGES", 1, SLOT, SLOT)
+        assert shards.client.dbsize() == 0
+
+
+def test_what_needs_a_list_is_refused(shards):
+    count = 400_000
+    shards.fill(count, 20)
+    shards.open_slot()
+    with shards.short_of_memory():
+        for request in (("FLUSHSLOT", SLOT), ("GETKEYSINSLOT", SLOT, count)):
+            with pytest.raises(redis.OutOfMemoryError):
+                shards.call("CLUSTER", *request)
+        with pytest.raises(redis.OutOfMemoryError):
+            shards.proxy.dbsize()
+    assert shards.proxy.dbsize() == count
+
+
+def test_comparing_old_keys_evicts_none(shards):
+    shards.fill(name_bytes=200)
+    shards.limit_memory()
+    shards.client.config_rewrite()
+    shards.client.save()
+    shards.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", shards.peer.node_id)
+    wait_until(lambda: shards.client.dbsize() == 0)
+    shards.call("CLUSTER", "SAVECONFIG")
+    for node in (shards.node, shards.peer):
+        node.kill()
+    for node in (shards.node, shards.peer):
+        node.restart()
+    wait_for_log(shards.node, "loaded from old files")
+    with redis_client(shards.node) as client:
+        assert client.config_get("maxmemory") != {"maxmemory": "0"}
+        assert client.dbsize() == COUNT
