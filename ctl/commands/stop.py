@@ -12,12 +12,13 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.first_aof import await_first_rewrites
+from ctl.execute.local.first_aof import await_complete_aofs
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.stop_record import recording_stop
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import plural
+from ctl.text import listed
 
 
 @click.command("stop", cls=Verb, example="ctl cluster stop 7001")
@@ -41,11 +42,11 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
 
 
 def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *, as_json: bool) -> None:
-    """Stops the named nodes, or all. Raises CtlError if a node does not exit."""
+    """Stops the named nodes, or all. Raises CtlError if a node does not exit, or has not saved its data."""
     run(lambda: _await_aofs(cluster, names, timeout, quiet=as_json))
     cluster = local.mark_stopped(cluster, names)
     running = [node for node in cluster.select(names) if node.running]
-    notes, left = run(lambda: _keep_and_stop(cluster, running, timeout))
+    notes, left, unsaved = run(lambda: _keep_and_stop(cluster, running, timeout))
     for note in notes if not as_json else ():
         say(note, err=True)
     if left:
@@ -55,6 +56,12 @@ def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *,
             f"They may be saving; see `{cluster.program} logs`.",
         )
     run(lambda: local.require_ended(cluster, [n for n in cluster.select(names) if n not in running]))
+    if unsaved:
+        names_have = listed([str(cluster.address(node)) for node in unsaved], "has")
+        raise CtlError(
+            f"{names_have} exited without a final snapshot, so the latest writes may be lost",
+            f"See `{cluster.program} logs`.",
+        )
     if as_json:
         say(json_output.text({"stopped": [str(cluster.address(node)) for node in running], "notes": notes}))
     else:
@@ -66,16 +73,17 @@ async def _await_aofs(
 ) -> None:
     nodes = [node for node in cluster.select(names) if node.running]
     async with Fleet(cluster.credentials) as fleet:
-        await await_first_rewrites(
+        await await_complete_aofs(
             cluster, nodes, fleet, lambda text: None if quiet else say(text, err=True), timeout_s
         )
 
 
 async def _keep_and_stop(
     cluster: LocalCluster, nodes: list[LocalNode], timeout_s: float
-) -> tuple[list[str], list[int]]:
-    """Returns notes on what could not be saved, and the ids of processes that did not exit."""
+) -> tuple[list[str], list[int], list[LocalNode]]:
+    """Returns notes on settings, the ids of processes that did not exit, and the nodes that did not save."""
     async with Fleet(cluster.credentials) as fleet:
         notes = await save_state(cluster, nodes, fleet)
-        async with recording_stop(cluster, nodes, fleet):
-            return notes, await local.stop(nodes, timeout_s=timeout_s)
+        async with recording_stop(cluster, nodes, fleet) as unsaved:
+            left = await local.stop(nodes, timeout_s=timeout_s)
+    return notes, left, unsaved

@@ -1,4 +1,4 @@
-"""Waits for the first AOFs of local nodes, but not for their routine rewrites."""
+"""Waits until the AOFs of local nodes have their data, but not for routine rewrites."""
 
 from __future__ import annotations
 
@@ -28,28 +28,38 @@ def loaded_aof(local: LocalCluster | None, address: Address) -> Path | None:
     return None
 
 
-async def await_first_rewrites(
+async def await_complete_aofs(
     local: LocalCluster,
     nodes: Iterable[LocalNode],
     fleet: Fleet,
     say: Callable[[str], None],
     timeout_s: float,
 ) -> None:
-    """Precedes a stop, since a node cannot exit during that rewrite. Raises CtlError after `timeout_s`."""
+    """Precedes a stop, since a node cannot exit during its first rewrite, and exits without the writes that
+    it has failed to append. A replica gets those again. Raises CtlError after `timeout_s`.
+    """
     deadline_s = trio.current_time() + timeout_s
 
-    async def is_writing(node: LocalNode) -> bool:
-        return may_be_writing_first(await info_of(local, node, fleet), loaded_aof(local, local.address(node)))
+    async def obstacle(node: LocalNode) -> tuple[str, str] | None:
+        """A phrase and its remedy."""
+        info = await info_of(local, node, fleet)
+        if may_be_writing_first(info, loaded_aof(local, local.address(node))):
+            return "is still writing its AOF", "Try again with a longer --timeout."
+        has_failed = info.get("aof_enabled") == "1" and info.get("aof_last_write_status") == "err"
+        if has_failed and info.get("role") == "master":
+            remedy = f"Free space on its disk. To give up its latest writes: kill -9 {info['process_id']}"
+            return "cannot write its AOF", remedy
+        return None
 
     async def one(node: LocalNode) -> None:
-        if not await is_writing(node):
+        if not await obstacle(node):
             return
         say(f"{local.address(node)} is writing its AOF")
-        while await is_writing(node):
+        while found := await obstacle(node):
             if trio.current_time() > deadline_s:
+                phrase, remedy = found
                 raise CtlError(
-                    f"after {timeout_s:g} s {local.address(node)} is still writing its AOF",
-                    "No node was stopped. Try again with a longer --timeout.",
+                    f"after {timeout_s:g} s {local.address(node)} {phrase}", f"No node was stopped. {remedy}"
                 )
             await trio.sleep(POLL_EVERY_S)
 

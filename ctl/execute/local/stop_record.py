@@ -17,7 +17,8 @@ from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.node_files import files_in, loaded_path
-from ctl.snapshot import parse_info
+from ctl.execute.settings import readable_settings
+from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
 
 _POSITION = ("role", "master_replid", "master_repl_offset", "master_replid2", "second_repl_offset")
@@ -34,18 +35,29 @@ async def info_of(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> dict[
 @asynccontextmanager
 async def recording_stop(
     cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet
-) -> AsyncIterator[None]:
-    """Wraps the stop of `nodes`. A record that cannot be written only makes `start` more careful."""
+) -> AsyncIterator[list[LocalNode]]:
+    """Wraps the stop of `nodes`. A record that cannot be written only makes `start` more careful.
+
+    Afterwards the list has the primaries that have exited without their final snapshot.
+    """
+    unsaved: list[LocalNode] = []
+    due: list[tuple[LocalNode, Path, list[str]]] = []
     before: list[tuple[LocalNode, dict[str, str], list[str]]] = []
 
     async def look(node: LocalNode) -> None:
         with suppress(OSError, CtlError):
             if (info := await info_of(cluster, node, fleet)).get("loading") == "0":
                 before.append((node, info, _fingerprint(cluster, node)))
+                if snapshot := await _due_snapshot(fleet, cluster.address(node), info):
+                    due.append((node, snapshot, _versions(snapshot)))
 
     await concurrently(partial(look, node) for node in nodes if not node.is_sentinel)
     await fleet.disconnect()
-    yield
+    yield unsaved
+    for node, snapshot, earlier in due:
+        with suppress(OSError):
+            if not node.running and _versions(snapshot) == earlier:
+                unsaved.append(node)
     for node, info, earlier in (each for each in before if not each[0].running):
         with suppress(OSError, CtlError):
             now, has_aof = _fingerprint(cluster, node), loaded_path(cluster.conf_path(node))[0] == "AOF"
@@ -53,6 +65,18 @@ async def recording_stop(
             if is_appending if has_aof else now != earlier:
                 position = {name: info[name] for name in _POSITION}
                 _path(cluster, node).write_text(json.dumps({"files": now, "position": position}))
+
+
+async def _due_snapshot(fleet: Fleet, node: Address, info: dict[str, str]) -> Path | None:
+    """The file that a primary must write at its exit to keep its data. An edited node.conf names another."""
+    has_changes = info.get("rdb_changes_since_last_save", "0") != "0"
+    if not has_changes or info.get("role") != "master" or info.get("aof_enabled") == "1":
+        return None
+    settings = await readable_settings(fleet, node, "save", "shutdown-on-sigterm", "dir", "dbfilename")
+    if not settings.get("save") or "nosave" in settings.get("shutdown-on-sigterm", ""):
+        return None
+    snapshot = Path(settings["dir"], settings["dbfilename"])
+    return snapshot if snapshot.parent.is_dir() else None
 
 
 def final_position(cluster: LocalCluster, node: LocalNode) -> dict[str, str]:
@@ -69,5 +93,9 @@ def _path(cluster: LocalCluster, node: LocalNode) -> Path:
 
 
 def _fingerprint(cluster: LocalCluster, node: LocalNode) -> list[str]:
-    stats = {file.name: file.stat() for file in files_in(loaded_path(cluster.conf_path(node))[1])}
-    return [str(node.process), *(f"{name} {s.st_size} {s.st_mtime_ns}" for name, s in stats.items())]
+    return [str(node.process), *_versions(loaded_path(cluster.conf_path(node))[1])]
+
+
+def _versions(path: Path) -> list[str]:
+    stats = {file.name: file.stat() for file in files_in(path)}
+    return [f"{name} {s.st_size} {s.st_mtime_ns}" for name, s in stats.items()]
