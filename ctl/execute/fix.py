@@ -44,6 +44,7 @@ from ctl.plan.fix import (
     hidden_moves,
     moves_of,
     plan_fix,
+    require_same_owners,
 )
 from ctl.plan.membership import plan_leave
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
@@ -155,6 +156,11 @@ async def carry_out(where: ChangeTarget, change: Change, fleet: Fleet, on_event:
     def say(missing: str) -> None:
         on_event(Waiting(missing))
 
+    if any(isinstance(step, AssignSlots) for step in change.steps):
+        looked = await _with_hidden(fleet, await inspect(fleet, where.seeds))
+        require_same_owners(change, looked.snapshot)
+        for problem in (await _harmful(fleet, looked, change, where.ignore_maxmemory)).values():
+            raise PlanError(problem.text, problem.action)
     async with _lock_if_possible(fleet, where.credentials, where.seeds, on_event, say) as check_lock:
         context = ChangeContext(
             Deployment(fleet), where.seeds, change.roster, None, where.timeout_s, check_lock, say
@@ -180,9 +186,6 @@ async def apply_repairs(where: ChangeTarget, change: Change, on_event: OnEvent) 
     started = trio.current_time()
     check_current(change, await where.look())
     async with Fleet(where.credentials) as fleet:
-        looked = await _with_hidden(fleet, await inspect(fleet, where.seeds))
-        for problem in (await _harmful(fleet, looked, change, where.ignore_maxmemory)).values():
-            raise PlanError(problem.text, problem.action)
         await carry_out(where, change, fleet, on_event)
         looked = await stable_inspection(fleet, where.seeds, patience_s=AFTERWARDS_S)
         after = await diagnose(fleet, looked, FixOptions(has_run=True))

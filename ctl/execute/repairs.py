@@ -100,6 +100,7 @@ class Repairer:
         self._fleet = context.fleet
         self._watch = None if context.ignore_maxmemory else EvictionWatch(context.fleet)
         self._compared: set[DbKey] = set()
+        self._forwarded = SlotSet()
         self._moves_saved_keys = False
 
     async def bump(self, step: BumpEpoch) -> None:
@@ -141,6 +142,7 @@ class Repairer:
         for member in snapshot.primaries:
             held = member.line.slots & step.slots - owner.line.slots
             if member != owner and held:
+                self._forwarded |= held
                 waiting |= await self._forward(snapshot, member, owner, held, step.keep)
         await self._claim(owner, step.slots - snapshot.covered)
         # A node migrates no keys of a slot without an owner, and ignores claims once it imports the slot.
@@ -185,6 +187,8 @@ class Repairer:
             for slot in group:
                 # The target's copy can be read and replaced only while it imports the slot.
                 await self._setslot(route.target, slot, "IMPORTING", source.node_id)
+                # Clients must be redirected for the keys that leave the source.
+                await self._setslot(route.source, slot, "MIGRATING", target.node_id)
                 if await self._reconcile(route, slot, keep, served="source"):
                     waiting |= SlotSet([slot])
                 else:
@@ -231,10 +235,12 @@ class Repairer:
         waiting = SlotSet()
         for slot in held:
             was_open = slot in holder.line.importing
+            # The source of a move is the former owner, so a third copy needs a decision of its own.
+            choice: Keep = "" if keep == "source" and slot in self._forwarded else keep
             await self._setslot(address, slot, "IMPORTING", owner.node_id)
             try:
-                undecided = await self._reconcile(route, slot, keep, served="target")
-                left = await self._send_all(route, slot, keep, undecided)
+                undecided = await self._reconcile(route, slot, choice, served="target")
+                left = await self._send_all(route, slot, choice, undecided)
             except CtlError:
                 if not was_open:  # or the next repair would take it for a move to the holder
                     await self._setslot(address, slot, "STABLE")

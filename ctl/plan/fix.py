@@ -178,6 +178,22 @@ def handovers(snapshot: ClusterSnapshot, steps: Sequence[AssignSlots]) -> list[M
     return moves
 
 
+def require_same_owners(change: Change, snapshot: ClusterSnapshot) -> None:
+    """Raises PlanError if a repair would take slots from a node that has gained them since the plan.
+
+    Only the nodes' own claims count. The rest of a broken cluster's map may vary from one look to the next.
+    """
+    steps = [step for step in change.steps if isinstance(step, AssignSlots)]
+    for member in (each for each in snapshot.slot_owners if each.reachable):
+        seat = change.roster.seat(member.node_id)
+        gained = member.line.slots - (seat.slots if seat else NO_SLOTS)
+        if any(step.owner != member.node_id and step.slots & gained for step in steps):
+            raise PlanError(
+                f"{member.name} has taken over {slots_named(gained)} since the plan was made",
+                "Nothing was done. Run `ctl cluster fix` again.",
+            )
+
+
 def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
     """The member to forget. Raises PlanError if it or one of its replicas may still run."""
     member = find_one(snapshot, name)
@@ -482,7 +498,7 @@ class _Planner:
         """Whether --keep chooses a copy. Only the repair can read an idle time in a closed slot."""
         if self._wishes.keep == "newer":
             return not (collision.doubt or self._wishes.has_run)
-        return bool(self._wishes.keep)
+        return bool(self._wishes.keep) and not self._wishes.has_run
 
     def _choice(self, doubt: str) -> str:
         if self._wishes.keep != "newer":
