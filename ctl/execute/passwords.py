@@ -121,26 +121,50 @@ class PasswordRotator:
 
     async def drop(self) -> None:
         """Removes all passwords but the new one. Raises RevertedError if that locks a client out."""
-        await self._keep_only(self._new, lambda _: self._new)
+        await self._forget_revoked()
+        await self._keep_only(self._new, lambda *_: self._new)
 
     async def take_back_drop(self) -> None:
         """Makes the old passwords work again, alongside the new one."""
         await self._round(self._old)
 
     async def take_back_add(self) -> None:
-        """Restores the original passwords, once nobody uses the new one any more."""
+        """Removes the new password, once nobody uses it. What the operator has changed meanwhile stays."""
+        planned = self._old
+        if await self._forget_revoked():
+            self._context.note_once(
+                f"{self._step.user} gets removed passwords back, since ctl knows no other to log in with."
+            )
+
+        def wanted(node: str, held: Collection[str]) -> frozenset[str]:
+            added = (planned | self._new).difference(self._step.before.get(node, planned))
+            return self._old.union(held) - added or self._old
+
         await self._until_unused(self._new, self._old)
-        await self._keep_only(self._old, lambda node: frozenset(self._step.before.get(node, self._old)))
+        await self._keep_only(self._old, wanted)
+
+    async def _forget_revoked(self) -> bool:
+        """Limits the old passwords to those that a node still has. True if a removed one is needed anyway."""
+        found = await self._look()
+        held = frozenset(each for _, holding in found.nodes for each in holding.passwords or ()) - self._new
+        kept = self._old & held or held or self._old
+        if (login := self._readable(self._old, found)) and not self._readable(kept, found):
+            kept |= {hash_of(login)}
+        self._old = kept
+        return not kept <= held
 
     # One round: check all nodes and make the changes that they need
 
-    async def _round(self, wanted: frozenset[str]) -> RoundResult:
-        """Makes the reachable nodes accept `wanted`. Once all members do, they also log in with one."""
+    async def _look(self) -> RoundResult:
         context, step = self._context, self._step
         snapshot = await context.look(patience_s=PATIENCE_S)
         context.follow(snapshot)
         holdings = await holdings_of(context.deployment, snapshot, step.user, step.among)
-        found = RoundResult(snapshot, holdings, step.among)
+        return RoundResult(snapshot, holdings, step.among)
+
+    async def _round(self, wanted: frozenset[str]) -> RoundResult:
+        """Makes the reachable nodes accept `wanted`. Once all members do, they also log in with one."""
+        context, step, found = self._context, self._step, await self._look()
         for address, holding in found.nodes:
             if holding.passwords is not None and (more := wanted - {*holding.passwords}):
                 rules = ("ACL", "SETUSER", step.user, *(f"#{each}" for each in sorted(more)))
@@ -157,7 +181,7 @@ class PasswordRotator:
                 await self._change(address, [(*holding.set_own, self._needed(password))])
         if NODES not in step.among:
             return found
-        unready = await context.deployment.renew_logins(snapshot, step.user, wanted, password)
+        unready = await context.deployment.renew_logins(found.snapshot, step.user, wanted, password)
         return replace(found, unready=unready)
 
     def _recall_old(self, found: RoundResult) -> bool:
@@ -284,10 +308,12 @@ class PasswordRotator:
 
     # The last step
 
-    async def _keep_only(self, safe: frozenset[str], wanted: Callable[[str], frozenset[str]]) -> None:
-        """Leaves each node only the passwords `wanted` for its id; nodes log in with a `safe` one.
+    async def _keep_only(
+        self, safe: frozenset[str], wanted: Callable[[str, Collection[str]], frozenset[str]]
+    ) -> None:
+        """Leaves each node only the passwords `wanted` for its id and its present ones.
 
-        Raises CtlError.
+        Nodes log in with a `safe` one. Raises CtlError.
         """
         await self._context.hold()
         found = await self._round(safe)
@@ -298,7 +324,8 @@ class PasswordRotator:
             for view in found.snapshot.views:
                 holding = found.holdings.get(view.myself.node_id)
                 if holding is not None and holding.passwords is not None:
-                    await self._limit(view.address, holding, wanted(view.myself.node_id), found)
+                    kept = wanted(view.myself.node_id, holding.passwords)
+                    await self._limit(view.address, holding, kept, found)
             left = [*found.missing, *(f"{node} does not answer" for node in self._unconfirmed)]
             if not left:
                 break

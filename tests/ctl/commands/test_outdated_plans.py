@@ -165,3 +165,19 @@ def test_a_resume_that_gets_no_lock_leaves_no_journal(ctl: Any, create: Create) 
     ctl("call", "SET", KEY.decode(), "taken", status=None)
     assert "lock" in ctl("resume", status=1)
     assert "unfinished-change" not in ctl("check", "--json", status=None)
+
+
+@pytest.mark.parametrize(
+    ("rules", "left"),
+    [("<leaked >third", "old third"), ("<leaked <old >third", "third"), ("<leaked <old", "old leaked")],
+)
+def test_a_rollback_keeps_later_changes_of_passwords(ctl: Any, create: Create, rules: str, left: str) -> None:
+    port = create(1, 0)
+    send(port, "ACL SETUSER app on >old >leaked +@all")
+    with Redis(port=port, username="app", password="old") as client:
+        client.ping()
+        ctl("rotate-password", "app", "--wait=0.1", "--yes", status=1, SHOAL_NEW_PASSWORD="new")
+    send(port, f"ACL SETUSER app {rules}")
+    assert ("gets removed passwords back" in ctl("rollback", "--yes")) == ("leaked" in left)
+    with Redis(port=port) as client:
+        assert {*client.acl_getuser("app")["passwords"]} == {*map(hash_of, left.split())}
