@@ -35,6 +35,7 @@ from ctl.plan.new_ids import new_id, own_id, renew
 
 ADOPTED_USERS = "adopted.acl"
 SUFFIX = ".adopted"
+PROCESSES = Path("/proc")
 COPY_FILES = "Copy its files: cp -RL."
 
 
@@ -156,6 +157,8 @@ def _held(files: Iterable[Path]) -> Iterator[dict[Path, str]]:
             try:
                 file = opened.enter_context(path.open("r+", encoding="utf-8", newline=""))
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                if _is_former_locked(path):
+                    raise BlockingIOError
                 texts[path] = file.read()
             except BlockingIOError:
                 raise CtlError(f"a running node uses {path}", "Stop it first.") from None
@@ -171,6 +174,26 @@ def _held(files: Iterable[Path]) -> Iterator[dict[Path, str]]:
                 raise UsageError(f"{owners[node]} and {path} belong to the same node", "Name each node once.")
             owners[node] = path
         yield texts
+
+
+def _is_former_locked(path: Path) -> bool:
+    """Redis and Valkey replace their file, and keep only the lock of the first one. Linux shows that."""
+    for pid in filter(str.isdecimal, os.listdir(PROCESSES) if PROCESSES.is_dir() else ()):
+        with suppress(OSError):  # the process has ended, or is another user's
+            if any(_locks_former(PROCESSES / pid, fd, path) for fd in os.listdir(PROCESSES / pid / "fd")):
+                return True
+    return False
+
+
+def _locks_former(process: Path, fd: str, path: Path) -> bool:
+    with suppress(OSError):
+        opened = (process / "fd" / fd).readlink()
+        return (
+            opened.name == f"{path.name} (deleted)"
+            and path.parent.samefile(f"{process}/root{opened.parent}")  # a container has other paths
+            and "FLOCK" in (process / "fdinfo" / fd).read_text()
+        )
+    return False
 
 
 def _read(path: Path) -> str:

@@ -12,8 +12,9 @@ from redis.cluster import RedisCluster
 
 from ctl.execute.local import cluster as local
 from ctl.plan.proxy import PORT
+from programs import program
 from shoal.testing.forks import Fork
-from small_clusters import send
+from small_clusters import Create, send
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -110,6 +111,12 @@ def test_nodes_that_run_are_not_adopted(original: Any, copy: Any) -> None:
     assert f"nodes are running in {original.directory}. Stop them first" in said
     folder = original.cluster.node_directory(original.cluster.nodes[0])
     assert "a running node uses" in original("adopt-copy", str(folder), "--yes", status=1)
+
+
+def test_a_running_redis_is_not_adopted(ctl: Any, create: Create, tmp_path: Path) -> None:
+    folder = ctl.directory / str(create(1, 0, "--server", program("redis-server")))
+    assert "a running node uses" in ctl("adopt-copy", str(folder), "--yes", status=1)
+    ctl("adopt-copy", str(shutil.copy(folder / "nodes.conf", tmp_path)), "--yes")
 
 
 def test_a_folder_that_is_missing_is_named_before_anything_changes(copy: Any) -> None:
