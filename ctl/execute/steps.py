@@ -9,6 +9,7 @@ import trio
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
 from ctl.execute.aof import NoAofError, await_aof
+from ctl.execute.bus_probe import connects_over_tls
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.create import with_new_id
 from ctl.execute.default_user import set_password
@@ -18,6 +19,7 @@ from ctl.execute.inspection import inspection_of
 from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
 from ctl.execute.local.first_aof import loaded_aof
+from ctl.execute.local.node_files import save_data
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import keeping_edits, save_state
@@ -33,7 +35,7 @@ from ctl.execute.users import give_users, rewrite_config, save, shared_users, ta
 from ctl.execute.voters import await_records, set_voters
 from ctl.inspection import parse_library_codes
 from ctl.plan.add_remove import is_needed_there, needs_new_id
-from ctl.plan.certificates import AUTHORITY, has_separate_client, is_for_servers_only, verifies_peers
+from ctl.plan.certificates import AUTHORITY, PAIR, has_separate_client, is_for_servers_only, verifies_peers
 from ctl.plan.change import (
     Attach,
     Configure,
@@ -496,6 +498,10 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
     if "requirepass" in step.values:
         with trio.CancelScope(shield=True):  # or no password would work on all nodes
             await _set_passwords(context, step, nodes, backward=backward)
+    for member in nodes:
+        earlier = step.values if backward else step.before[member.node_id]
+        if _has_aof(earlier) and not _has_aof(wanted[member.node_id]):
+            await _replace_aof(context, _address_of(member))
     if step.rewrite:
         for member in nodes:
             await _rewrite(context, member, step.values)
@@ -513,6 +519,18 @@ def _has_aof(values: Mapping[str, str]) -> bool:
     return values.get("appendonly", "").lower() == "yes"
 
 
+async def _replace_aof(context: ChangeContext, node: Address) -> None:
+    """Takes the snapshot that the node now starts from. A full disk may be the reason for the change."""
+    if await readable_settings(context.fleet, node, "save") == {"save": ""}:
+        context.note_once("Without an AOF or save points, a restart loses a node's keys.")
+        return
+    context.say(f"save {node}")
+    try:
+        await save_data(context.fleet, node)
+    except CtlError as error:
+        context.note_once(f"A restart before the next snapshot loses keys: {error.text}.")
+
+
 def _record_password(context: ChangeContext, password: str, restored: str) -> None:
     """Updates a local cluster's login, unless it is another user's or among the `restored` passwords."""
     if context.local is None or (own := context.local.credentials).user not in (None, DEFAULT):
@@ -522,6 +540,8 @@ def _record_password(context: ChangeContext, password: str, restored: str) -> No
 
 
 async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member]) -> None:
+    is_unchecked = context.verb == "rotate-certificates" and context.local is None
+    tests_trust = is_unchecked and await _can_test_trust(context, step, nodes)
     for at, member in enumerate(nodes):
         try:
             await _set(context, member, step.values)
@@ -530,8 +550,24 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values
                 raise
             raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
-        if context.verb == "rotate-certificates" and context.local is None:
+        if is_unchecked:
             await _try_certificate(context, step, nodes[: at + 1])
+        if tests_trust and at == 1 and not await connects_over_tls(context.fleet, *nodes[:2]):
+            await _set_back(context, step, nodes[:2])
+            raise RevertedError(
+                f"{nodes[0].name} cannot connect to {member.name} with the new certificate",
+                "The former paths are set again. For a CA that the nodes do not trust, give --new-cacert.",
+            )
+
+
+async def _can_test_trust(context: ChangeContext, step: Configure, nodes: list[Member]) -> bool:
+    """Whether the first two nodes connect before a change of certificates. ctl may trust more CAs."""
+    if PAIR[0] not in step.values or len(nodes) < 2:
+        return False
+    if nodes[0].line.bus_port and await connects_over_tls(context.fleet, *nodes[:2]):
+        return True
+    context.note_once(f"ctl cannot test whether the nodes' {AUTHORITY} verifies the new certificate.")
+    return False
 
 
 async def _try_certificate(context: ChangeContext, step: Configure, changed: list[Member]) -> None:

@@ -58,6 +58,12 @@ def test_an_upgrade_keeps_users_and_settings(
         assert node(each).config_get("maxmemory") == {"maxmemory": "104857600"}
 
 
+def test_a_snapshot_replaces_the_aof_that_is_turned_off(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--node-option=appendonly=yes")
+    ctl("set-config", "appendonly", "no", "--yes")
+    assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
+
+
 def test_stop_saves_users_and_settings_and_keeps_manual_edits(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:

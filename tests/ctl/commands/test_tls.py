@@ -12,6 +12,8 @@ from click.testing import CliRunner
 
 from archiving import Archiver
 from ctl.cli import cli
+from ctl.execute import bus_probe
+from programs import program
 
 
 @pytest.fixture
@@ -289,3 +291,40 @@ def test_a_separate_client_certificate_stays(
     assert "also replaces" in ctl(*rotate, *with_ca, "--dry-run")
     ctl("stop")
     ctl("start")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("is_trusted", [True, False])
+def test_remote_nodes_keep_no_certificate_that_only_ctl_trusts(
+    ctl: Any,
+    free_run: Callable[[int], int],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    server: str,
+    is_trusted: bool,
+) -> None:
+    import trustme  # slow to import
+
+    port, first, second = free_run(2), trustme.CA(), trustme.CA()
+    ca, both, old, new = (tmp_path / f"{name}.pem" for name in ("ca", "both", "old", "new"))
+    both.write_bytes(first.cert_pem.bytes() + second.cert_pem.bytes())
+    ca.write_bytes(both.read_bytes() if is_trusted else first.cert_pem.bytes())
+    for authority, path in ((first, old), (second, new)):
+        authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(path)
+    tls = "--tls", f"--cert={old}", f"--key={old}"
+    shape = "--nodes=2", "--replicas=0", f"--base-port={port}"
+    ctl(
+        "create", *shape, "--server", server if server == "shoal" else program(server), *tls, f"--cacert={ca}"
+    )
+    probe = bus_probe.connects_over_tls
+
+    async def probe_then_hurry(*arguments: Any) -> bool:
+        connects = await probe(*arguments)
+        monkeypatch.setattr(bus_probe, "PATIENCE_S", 60 if is_trusted else 1)
+        return connects
+
+    monkeypatch.setattr("ctl.execute.steps.connects_over_tls", probe_then_hurry)
+    options = f"--addr={port}", f"--cacert={both}", f"--new-cert={new}", f"--new-key={new}", "--yes"
+    assert "cannot test" not in ctl("rotate-certificates", *tls, *options, status=0 if is_trusted else 1)
+    assert (old if is_trusted else new).name not in ctl("call", "CONFIG", "GET", "tls-cert-file")

@@ -1,0 +1,45 @@
+"""Tests whether two nodes accept each other's certificates, without closing their links.
+
+CLUSTER MEET opens a new bus connection even to a known node, and that node counts the message.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from ctl.execute.fleet import Fleet
+from ctl.execute.gather import reply_text
+from ctl.execute.settings import readable_settings
+from ctl.plan.create import meet_command
+from ctl.snapshot import Member, parse_info
+from node.resp.client import LinkError, ReplyError
+
+LOOK_EVERY_S = 0.05
+PATIENCE_S = 10.0
+
+
+async def connects_over_tls(fleet: Fleet, node: Member, other: Member) -> bool:
+    """False also if their bus has no TLS, or if they refuse these commands."""
+    if node.view is None or other.view is None:
+        return False
+    sender, receiver = node.view.address, other.view.address
+    if await readable_settings(fleet, sender, "tls-cluster") != {"tls-cluster": "yes"}:
+        return False
+
+    async def received() -> str | None:
+        info = parse_info(reply_text(await fleet.call(receiver, "CLUSTER", "INFO")))
+        return info.get("cluster_stats_messages_meet_received")
+
+    deadline_s = trio.current_time() + PATIENCE_S
+    with suppress(LinkError, ReplyError):
+        before = await received()
+        while trio.current_time() < deadline_s:
+            if " handshake " not in reply_text(await fleet.call(sender, "CLUSTER", "NODES")):
+                if await received() != before:
+                    return True
+                await fleet.call(sender, *meet_command(other.view))
+            await trio.sleep(LOOK_EVERY_S)
+        return await received() != before
+    return False
