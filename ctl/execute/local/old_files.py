@@ -266,7 +266,7 @@ async def _is_spare(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> boo
         if (theirs.get("role"), theirs.get("loading")) != ("master", "0"):
             return
         # An AOF has no position, but all its writes came from a primary that has had that role throughout.
-        is_unchanged = time.time() - int(theirs["uptime_in_seconds"]) + 1 < own.at_s
+        is_unchanged = _has_run_since(theirs, own.at_s)
         is_origin = followed == _name(cluster, other) and theirs["second_repl_offset"] == "-1"
         proofs.append(_live_data(theirs).contains(own) if own.history else is_origin and is_unchanged)
 
@@ -330,6 +330,8 @@ async def require_current_files(
         old = await _data(cluster, primary, fleet)
         will_run = replica.running or replica.port in starting
         if not await _is_protected(cluster, replica, old, fleet, will_run=will_run):
+            if await _has_missed_restart(cluster, replica, primary, fleet):
+                undecided[replica] = primary
             return
         own = await _data(cluster, replica, fleet)
         if old.contains(own) or await is_replaced(name, replica, own):
@@ -359,6 +361,21 @@ async def require_current_files(
         ahead.sort(key=lambda each: each[0].rank)
         raise _refusal(cluster, {primary: replica for _, primary, replica in ahead})
     return dict(sorted(undecided.items(), key=lambda pair: pair[0].port))
+
+
+async def _has_missed_restart(
+    cluster: LocalCluster, replica: LocalNode, primary: LocalNode, fleet: Fleet
+) -> bool:
+    """A durable replica takes over from a primary with old files, but not once that serves again."""
+    if replica.running or loaded_path(cluster.conf_path(replica))[0] != "AOF":
+        return False
+    info, own = await info_of(cluster, primary, fleet), _file_data(cluster, replica)
+    is_serving = (info.get("role"), info.get("loading")) == ("master", "0")
+    return is_serving and not (_has_run_since(info, own.at_s) or _live_data(info).contains(own))
+
+
+def _has_run_since(info: dict[str, str], at_s: float) -> bool:
+    return time.time() - int(info["uptime_in_seconds"]) + 1 < at_s
 
 
 def _is_shoal(cluster: LocalCluster, node: LocalNode) -> bool:

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 import trio
-from redis import Redis
+from redis import Redis, RedisError
 
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
@@ -538,6 +538,23 @@ def test_a_kept_copy_outlasts_its_node_but_not_the_cluster(ctl: Any, create: Cre
     assert (ctl.directory / name).exists()
     ctl("destroy", "--yes")
     assert not (ctl.directory / name).exists()
+
+
+def test_a_durable_replica_that_starts_after_its_primary_keeps_its_aof(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    port = create(2, 1, "--durable", "--witness")
+    aof, nodes = ctl.directory / str(port) / "appendonlydir", ctl.cluster.nodes[1::-1]
+    old = shutil.copytree(aof, tmp_path / "old")
+    send(port, "SET b confirmed")
+    for node in nodes:
+        os.kill(node.process.pid, signal.SIGKILL)
+    wait_until(lambda: not any(node.running for node in nodes))
+    shutil.copytree(old, aof, dirs_exist_ok=True)
+    local.launch(ctl.cluster, nodes[1:])
+    wait_until(lambda: send(port, "PING"), "the primary has loaded its AOF", not_yet=RedisError)
+    assert "is kept as" in ctl("start")
+    assert any(b"confirmed" in file.read_bytes() for file in ctl.directory.glob("**/kept-*/*"))
 
 
 def test_a_removal_keeps_the_aof_of_a_durable_replica_that_its_primary_may_lack(
