@@ -214,6 +214,8 @@ def _replace_all(written: Iterable[tuple[Path, str]]) -> None:
             beside = path.with_name(path.name + SUFFIX)
             fresh.append((beside, path))
             shutil.copystat(path, _written(beside, text))
+            with suppress(OSError):  # only root can, and must not take the file from a service's user
+                os.chown(beside, path.stat().st_uid, path.stat().st_gid)
         for beside, path in fresh:
             beside.replace(path)
     except OSError as error:

@@ -490,7 +490,7 @@ def write_conf(cluster: LocalCluster, node: LocalNode, text: str) -> None:
         with open(os.open(cluster.conf_path(node), flags, 0o600), "w") as file:
             file.write(text)
     except OSError as error:
-        raise _cannot("make", error.filename, error) from error
+        raise _cannot("make", error.filename or str(cluster.conf_path(node)), error) from error
 
 
 def require_original(cluster: LocalCluster) -> None:
