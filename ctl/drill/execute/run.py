@@ -41,7 +41,7 @@ from ctl.execute.former_state import StateKeeper, shortfall_of
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded, save_data
-from ctl.execute.local.save_state import save_state
+from ctl.execute.local.save_state import keeping_edits_in_failover, save_state
 from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
 from ctl.execute.rolling import RollingRestart, until_well
 from ctl.execute.settings import readable_settings
@@ -582,7 +582,12 @@ async def run_drill(
     Raises CtlError; KeyboardInterrupt when it was interrupted before the fault, or twice.
     """
     records = DrillRecords(_setup(drill, opts))
-    async with Fleet(opts.credentials) as fleet, drill_lock(fleet) as lock, _autopilot(drill, opts, on_event):
+    async with (
+        Fleet(opts.credentials) as fleet,
+        drill_lock(fleet) as lock,
+        _autopilot(drill, opts, on_event),
+        keeping_edits_in_failover(opts.cluster, lambda text: on_event(Note(text))),
+    ):
         run = DrillRunner(drill, opts, records, fleet, on_event, lock=lock)
         await run.check()
         if opts.history is None:

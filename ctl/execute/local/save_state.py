@@ -13,7 +13,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -29,14 +29,16 @@ from ctl.execute.local.includes import copy_included_edits
 from ctl.execute.local.log_files import tail
 from ctl.execute.local.node_conf import differing, lines_by_name, reconciled, without_usual_user
 from ctl.execute.local.node_files import included_text, put, read_text, saved_watch, settings_files
-from ctl.execute.users import save, users_of
+from ctl.execute.local.stop_record import info_of
+from ctl.execute.users import rewrite_config, save, users_of
 from ctl.inspection import parse_config
 from ctl.plan.log_lines import parse_line
 from ctl.plan.users import parse_users
-from ctl.snapshot import Address, parse_info
+from ctl.snapshot import Address, parse_info, server_name
 from node.resp.client import LinkError, ReplyError
 
 REWRITTEN = "CONFIG REWRITE executed with success"
+RESTORE_TIMEOUT_S = 30.0
 LOG_LINES = 10_000
 LOG_PRECISION_S = 0.001
 
@@ -99,6 +101,38 @@ async def keeping_edits(
                 for file in settings_files(conf) if users else [conf]:
                     await kept.enter_async_context(_keeping(cluster, node, file, fleet, on_note, overridden))
         yield
+
+
+@asynccontextmanager
+async def keeping_edits_in_failover(
+    cluster: LocalCluster | None, on_note: Callable[[str], None]
+) -> AsyncIterator[None]:
+    """Wraps a block in which sentinels may make the servers rewrite their files. Never fails by itself."""
+    async with AsyncExitStack() as stack:
+        if cluster and cluster.watched:
+            fleet = await stack.enter_async_context(Fleet(cluster.credentials))
+            for node in (each for each in cluster.servers if each.running):
+                conf, kept = cluster.conf_path(node), AsyncExitStack()
+                with suppress(CtlError):
+                    if (baseline := read_baseline(conf.parent, conf)) and baseline.edits(read_text(conf)):
+                        await kept.enter_async_context(_keeping(cluster, node, conf, fleet, on_note, ()))
+                        stack.push_async_callback(_restore_edits, cluster, node, kept, fleet, on_note)
+            await fleet.disconnect()
+        yield
+
+
+async def _restore_edits(
+    cluster: LocalCluster, node: LocalNode, kept: AsyncExitStack, fleet: Fleet, on_note: Callable[[str], None]
+) -> None:
+    """Ends `kept` with the rewrite that it relies on, since a sentinel may have sent none."""
+    address = cluster.address(node)
+    with trio.move_on_after(RESTORE_TIMEOUT_S) as scope, suppress(CtlError, LinkError, ReplyError):
+        scope.shield = True
+        async with kept:
+            server = server_name(await info_of(cluster, node, fleet))
+            await rewrite_config(fleet, address, loaded_aof(cluster, address), server=server)
+        return
+    on_note(f"Check {cluster.conf_path(node)}: the failover may have undone your edits.")
 
 
 @asynccontextmanager

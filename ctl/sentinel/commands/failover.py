@@ -11,19 +11,19 @@ from ctl.commands.common import Verb, confirm, json_option, run, yes_option
 from ctl.commands.successors import replica_comparison
 from ctl.errors import EXIT_FAILED, CtlError
 from ctl.execute.gather import require_own_addresses
+from ctl.execute.local.save_state import keeping_edits_in_failover
 from ctl.execute.successors import SuccessorCheck
 from ctl.plan.capacity import eviction_risk
 from ctl.plan.clocks import takeover_risk
 from ctl.plan.failover import lacking
-from ctl.plan.steps import OnEvent
+from ctl.plan.steps import Note, OnEvent
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import duration
-from ctl.render.progress import progress, progress_with_notes
-from ctl.sentinel.commands.common import sentinel_target, watch_options
+from ctl.render.progress import progress_with_notes
+from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.failover import Promotion, best_leader, fail_over, hands_over
-from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of, flags_of
 from ctl.snapshot import Member
 
@@ -82,8 +82,9 @@ def command(timeout: float, yes: bool, as_json: bool, **options: Any) -> None:
             raise CtlError(f"{snapshot.primary.name} has taken over meanwhile, so nothing was done")
         if not review(snapshot, [*_hidden_candidates(snapshot)]):
             break
-    with progress(quiet=as_json) as on_event:
-        done = run(lambda: _carry_out(where.watch, snapshot, on_event, timeout))
+    with progress_with_notes(quiet=as_json) as (on_event, remarks):
+        done = run(lambda: _carry_out(where, snapshot, on_event, timeout))
+    notes.extend(remarks)
     if is_unexpected := not (done.is_handed_over or risks):
         warn(
             f"{primary.name} has not confirmed a hand-over, so the most recent writes may be lost. "
@@ -136,9 +137,12 @@ async def _losses(
 
 
 async def _carry_out(
-    watch: MonitoredPrimary, snapshot: SentinelSnapshot, on_event: OnEvent, timeout_s: float
+    where: SentinelTarget, snapshot: SentinelSnapshot, on_event: OnEvent, timeout_s: float
 ) -> Promotion:
-    async with watch.party() as party:
+    async with (
+        keeping_edits_in_failover(where.local, lambda text: on_event(Note(text))),
+        where.watch.party() as party,
+    ):
         return await fail_over(party, snapshot, on_event, timeout_s=timeout_s)
 
 

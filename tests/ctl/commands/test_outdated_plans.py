@@ -181,3 +181,15 @@ def test_a_rollback_keeps_later_changes_of_passwords(ctl: Any, create: Create, r
     assert ("gets removed passwords back" in ctl("rollback", "--yes")) == ("leaked" in left)
     with Redis(port=port) as client:
         assert {*client.acl_getuser("app")["passwords"]} == {*map(hash_of, left.split())}
+
+
+def test_a_failover_by_sentinels_keeps_edits(watched: Any, primary: int) -> None:
+    for node in watched.cluster.servers:
+        conf = watched.cluster.conf_path(node)
+        conf.write_text(conf.read_text() + "timeout 777\n")
+    watched("failover", "--yes")
+    watched("stop")
+    watched("start")
+    assert send(primary + 1, "INFO")["role"] == "master"
+    for port in (primary, primary + 1):
+        assert "777" in send(port, "CONFIG GET timeout")
