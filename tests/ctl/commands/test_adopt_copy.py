@@ -113,8 +113,9 @@ def test_nodes_that_run_are_not_adopted(original: Any, copy: Any) -> None:
     assert "a running node uses" in original("adopt-copy", str(folder), "--yes", status=1)
 
 
+@pytest.mark.needs("redis-8/redis-server")
 def test_a_running_redis_is_not_adopted(ctl: Any, create: Create, tmp_path: Path) -> None:
-    folder = ctl.directory / str(create(1, 0, "--server", program("redis-server")))
+    folder = ctl.directory / str(create(1, 0, "--server", program("redis-8/redis-server")))
     assert "a running node uses" in ctl("adopt-copy", str(folder), "--yes", status=1)
     ctl("adopt-copy", str(shutil.copy(folder / "nodes.conf", tmp_path)), "--yes")
 
