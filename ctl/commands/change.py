@@ -229,7 +229,7 @@ async def build(
     """
     require_able_holders(snapshot, steps)
     if changes_topology(steps):
-        await require_surviving_copies(fleet, snapshot)
+        await require_surviving_copies(fleet, snapshot, steps)
     await require_other_copies(fleet, snapshot, steps)
     moves = [step for step in steps if isinstance(step, Move)]
     required = await required_replicas(fleet, snapshot)

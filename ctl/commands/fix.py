@@ -26,6 +26,7 @@ from ctl.errors import EXIT_FAILED
 from ctl.execute.change import ChangeTarget, require_lockable
 from ctl.execute.due_saves import due_nodes
 from ctl.execute.fix import AFTERWARDS_S, can_lock, carry_out, diagnose, stable_inspection
+from ctl.execute.full_disks import changes_topology, require_surviving_copies
 from ctl.execute.gather import require_own_addresses
 from ctl.inspection import Inspection
 from ctl.plan.check import check
@@ -133,7 +134,10 @@ async def _diagnose(
     async with where.fleet() as fleet:
         looked = await stable_inspection(fleet, where.seeds, patience_s=patience_s)
         require_own_addresses(looked.snapshot.members)
-        return looked, await diagnose(fleet, looked, wishes)
+        diagnosis = await diagnose(fleet, looked, wishes)
+        if changes_topology(diagnosis.change.steps):
+            await require_surviving_copies(fleet, looked.snapshot)
+        return looked, diagnosis
 
 
 async def _repair(

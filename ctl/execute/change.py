@@ -389,8 +389,7 @@ class ChangeRunner:
 
     async def forward(self) -> None:
         left = [(number, step) for number, step in enumerate(self._change.steps) if number not in self._done]
-        if changes_topology(step for _, step in left):
-            await require_surviving_copies(self._context.fleet, await self._context.look())
+        await self._check_disks([step for _, step in left])
         if removals := [step for _, step in left if isinstance(step, Move | Leave)]:
             await require_other_copies(self._context.fleet, await self._context.look(), removals)
             for step in removals:
@@ -406,12 +405,17 @@ class ChangeRunner:
     async def backward(self) -> None:
         begun = [(number, self._change.steps[number]) for number in sorted(self._begun, reverse=True)]
         begun = [(number, step) for number, step in begun if undo_of(step) is not None]
+        await self._check_disks([undo for _, step in begun if (undo := undo_of(step))])
         await self._check_capacity([step for _, step in begun if isinstance(step, Move)], backward=True)
         await self._expect(begun, backward=True)
         for group in _stages(begun):
             await self._stage(group, backward=True)
         for target in sorted({step.target for _, step in begun if isinstance(step, Move)}):
             await steps.restore_empty_primary(self._context, target)
+
+    async def _check_disks(self, left: Sequence[Step]) -> None:
+        if changes_topology(left):
+            await require_surviving_copies(self._context.fleet, await self._context.look(), left)
 
     async def _check_capacity(self, left: Sequence[Step], *, backward: bool) -> None:
         """Raises PlanError if a node has no capacity now for what these steps would still give it."""

@@ -19,6 +19,7 @@ from ctl.execute.deployment import Deployment
 from ctl.execute.due_saves import due_nodes, save_due
 from ctl.execute.duplicate_keys import find_collisions
 from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.full_disks import changes_topology, require_surviving_copies
 from ctl.execute.gather import gather
 from ctl.execute.hidden_keys import count_hidden
 from ctl.execute.inspection import inspect
@@ -156,6 +157,8 @@ async def carry_out(where: ChangeTarget, change: Change, fleet: Fleet, on_event:
     def say(missing: str) -> None:
         on_event(Waiting(missing))
 
+    if changes_topology(change.steps):
+        await require_surviving_copies(fleet, await gather(fleet, where.seeds))
     if any(isinstance(step, AssignSlots) for step in change.steps):
         looked = await _with_hidden(fleet, await inspect(fleet, where.seeds))
         require_same_owners(change, looked.snapshot)

@@ -5,27 +5,40 @@ Shoal holds space back for that file. It is not asked, since older versions woul
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
-from ctl.plan.change import Attach, Failover, Join, Leave, Move, Step
+from ctl.plan.change import Attach, Configure, Failover, Join, Leave, Move, Step
+from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed
 from node.resp.client import ReplyError
 
 _BEHAVIOR = b"cluster-config-save-behavior"
+_GOSSIPED = re.compile(r"^cluster-announce-|-no-failover$|^availability-zone$")  # and so in nodes.conf
 
 
 def changes_topology(steps: Iterable[Step]) -> bool:
-    return any(isinstance(step, Move | Join | Leave | Attach | Failover) for step in steps)
+    return any(
+        isinstance(step, Move | Join | Leave | Attach | Failover | AssignSlots | BumpEpoch | Meet)
+        or (isinstance(step, Configure) and any(map(_GOSSIPED.search, step.values)))
+        for step in steps
+    )
 
 
-async def require_surviving_copies(fleet: Fleet, snapshot: ClusterSnapshot) -> None:
-    """Raises PlanError if such a change would end every running node that has some shard's keys."""
+async def require_surviving_copies(
+    fleet: Fleet, snapshot: ClusterSnapshot, steps: Iterable[Step] = ()
+) -> None:
+    """Raises PlanError if such a change would end every running node that keeps some shard's keys."""
     primaries = () if snapshot.has_sentinels else snapshot.slot_owners
-    shards = (_with_keys([primary, *snapshot.replicas_of(primary.node_id)]) for primary in primaries)
+    leaving = {step.node for step in steps if isinstance(step, Leave | Attach)}
+    shards = (
+        _with_keys([primary, *(m for m in snapshot.replicas_of(primary.node_id) if m.node_id not in leaving)])
+        for primary in primaries
+    )
     others = {copies[0]: copies[1:] for copies in shards if copies}
     for first in await _unable_to_save(fleet, others):
         if await _unable_to_save(fleet, others[first]) == others[first]:

@@ -38,6 +38,7 @@ from ctl.execute.change import ChangeTarget
 from ctl.execute.drill_lock import DrillLock, drill_lock
 from ctl.execute.fleet import Credentials, Fleet, primary_exception
 from ctl.execute.former_state import StateKeeper, shortfall_of
+from ctl.execute.full_disks import require_surviving_copies
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded, save_data
@@ -589,6 +590,7 @@ async def run_drill(
         keeping_edits_in_failover(opts.cluster, lambda text: on_event(Note(text))),
     ):
         run = DrillRunner(drill, opts, records, fleet, on_event, lock=lock)
+        await require_surviving_copies(fleet, drill.snapshot)
         await run.check()
         if opts.history is None:
             await run.run()

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from programs import program
-from small_clusters import Create, send
+from small_clusters import Create, half_move, send
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -30,9 +31,26 @@ def test_changes_wait_for_a_copy_that_would_survive(
     folders, plan = {each: send(each, "CONFIG GET dir")[1] for each in (port, port + 1)}, tmp_path / "plan"
     prevent_new_files(port, tmp_path / "gone")
     ctl("add-node", "--replica-of", str(port), "--out", str(plan))
+    assert "cannot write nodes.conf" in ctl("remove-node", str(port + 1), "--yes", status=1)
     prevent_new_files(port + 1, tmp_path / "gone")
-    for line in (f"failover {port + 1}", f"add-node --replica-of {port} --dry-run", f"apply {plan}"):
+    for line in (
+        f"failover {port + 1}",
+        f"add-node --replica-of {port} --dry-run",
+        f"apply {plan}",
+        "set-config cluster-replica-no-failover yes",
+    ):
         assert "cannot write nodes.conf" in ctl(*line.split(), "--yes", status=1)
+    assert "cannot write nodes.conf" in replace(ctl, group="drill")("kill", "--yes", status=1)
     for each, folder in folders.items():
         assert send(each, f"CONFIG SET dir {folder}", "DBSIZE") == 1
     ctl("failover", str(port + 1))
+
+
+def test_a_repair_waits_too(ctl: Any, create: Create, tmp_path: Path) -> None:
+    server = program("redis-8/redis-server")
+    port = create(2, 0, "--server", server, "--node-option=enable-protected-configs=yes")
+    half_move(port + 1, port)
+    folder = send(port, "CONFIG GET dir")[1]
+    prevent_new_files(port, tmp_path / "gone")
+    assert "cannot write nodes.conf" in ctl("fix", "--patience=0", "--yes", status=1)
+    assert send(port, f"CONFIG SET dir {folder}", "DBSIZE") == 1
