@@ -19,7 +19,7 @@ import trio
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
 from ctl.execute.local.cluster import READY_EVERY_S
-from ctl.execute.local.node_files import snapshot_header
+from ctl.execute.local.snapshot_header import snapshot_header
 from ctl.execute.lock import MARKER_PREFIX
 from ctl.execute.settings import readable_settings
 from ctl.plan.capacity import Capacity

@@ -277,9 +277,12 @@ class _NodeUpgrade:
         )
 
     def _files(self) -> DataFiles:
+        """None outside the node's own directory, since other nodes may share a folder there."""
         cluster, node = self._local()
         directives = read_directives(cluster.conf_path(node))
-        return DataFiles(working_directory(cluster.node_directory(node), directives), data_files(directives))
+        used = working_directory(home := cluster.node_directory(node), directives)
+        is_own = used.resolve().is_relative_to(home.resolve())
+        return DataFiles(used, data_files(directives)) if is_own else DataFiles(home, ())
 
     def _note(self, event: Event) -> None:
         if isinstance(event, Note):

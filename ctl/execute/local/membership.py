@@ -9,6 +9,7 @@ from pathlib import Path
 from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.execute.local.includes import GENERATED
 from ctl.execute.local.node_conf import ZONE, Directive, quoted, render, shifted
 from ctl.execute.local.node_files import (
     included_text,
@@ -85,14 +86,26 @@ def pattern(cluster: LocalCluster) -> LocalNode:
 def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Iterator[Directive]:
     """The template's directives, except node-specific ones and the users in `without`. Raises CtlError."""
     conf = cluster.conf_path(pattern(cluster))
-    directives, users = read_directives(conf), _own_users(conf)
-    if "dir" not in dict(parse_directives(included_text(conf))):  # else an include would share its data
-        directives = parse_directives(read_text(conf))
-    for name, value in directives:
+    users = _own_users(conf)
+    for name, value in _template_lines(conf):
         if name == "aclfile" and users:
             yield name, quoted(str(users[1]))
         elif name not in OF_ONE_NODE and not (name == "user" and value.partition(" ")[0] in without):
             yield name, value
+
+
+def _template_lines(conf: Path) -> list[Directive]:
+    """An `include` stays, and so does the line above the rewrite's copies of its values. But one that names
+    another `dir` is replaced by its directives, or the nodes would share their data. Raises CtlError.
+    """
+    included = parse_directives(included_text(conf))
+    if working_directory(Path(), included) != Path():
+        directives = read_directives(conf)
+        users = {value.partition(" ")[0]: (name, value) for name, value in directives if name == "user"}
+        return [*(each for each in directives if each[0] != "user"), *users.values()]
+    own, heading, generated = read_text(conf).partition(GENERATED)
+    comment = [("#", heading.strip("# \n"))] if heading and included else []
+    return [*parse_directives(own), *comment, *parse_directives(generated)]
 
 
 def _own_users(conf: Path) -> tuple[Path, Path] | None:

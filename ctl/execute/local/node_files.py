@@ -21,13 +21,10 @@ from ctl.execute.local.node_conf import Directive, unquoted
 from ctl.plan.users import understood
 from ctl.snapshot import Address
 from node.base.text_files import TextError, decoded
-from node.formats.rdb.errors import RdbError
-from node.formats.rdb.file import Aux, End, RdbReader, ResizeDb
 from node.resp.client import LinkError, ReplyError
 
 NODES_CONF = "nodes.conf"
 ASIDE = "set-aside"
-READ_BYTES = 4096
 COPIES_MAX = 5
 REMOVALS_MAX = 5
 LOOK_EVERY_S = 0.05
@@ -192,20 +189,6 @@ def loaded_path(conf: Path) -> tuple[str, Path]:
 def files_in(path: Path) -> list[Path]:
     """The files of a folder, or the file itself if it exists. Raises OSError."""
     return sorted(filter(Path.is_file, path.iterdir() if path.is_dir() else [path]))
-
-
-def snapshot_header(snapshot: Path) -> tuple[dict[bytes, bytes], int | None]:
-    """Its aux fields, and the key count of its first database if that is readable. Raises OSError."""
-    aux: dict[bytes, bytes] = {}
-    reader = RdbReader(relaxed=True)
-    with suppress(RdbError), snapshot.open("rb") as file:
-        while part := file.read(READ_BYTES):
-            for item in reader.feed(part):
-                if isinstance(item, Aux):
-                    aux[item.name] = item.value
-                elif isinstance(item, ResizeDb | End):
-                    return aux, item.key_count if isinstance(item, ResizeDb) else 0
-    return aux, None
 
 
 def keep_copy(path: Path, folder: Path | None = None) -> Path:

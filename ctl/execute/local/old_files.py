@@ -45,8 +45,8 @@ from ctl.execute.local.node_files import (
     read_directives,
     save_data,
     saved_watch,
-    snapshot_header,
 )
+from ctl.execute.local.snapshot_header import snapshot_header
 from ctl.execute.local.stop_record import final_position, info_of
 from ctl.execute.settings import REFUSE_EMPTY, readable_settings
 from ctl.plan.durable import CONFIRMED
@@ -225,6 +225,8 @@ async def require_spare_files(
         if on_event is None:
             continue
         move_kept_copies(cluster, node, on_event)
+        for path in () if await info_of(cluster, node, fleet) else _unloaded_paths(cluster, node):
+            on_event(_kept_note(node, keep_copy(path, cluster.directory)))
         if await _is_spare(cluster, node, fleet):
             continue
         path = loaded_path(cluster.conf_path(node))[1]
@@ -235,6 +237,24 @@ async def require_spare_files(
         if path.exists():
             is_deleted = path.parent.resolve().is_relative_to(cluster.directory.resolve() / str(node.port))
             on_event(_kept_note(node, keep_copy(path, cluster.directory) if is_deleted else path))
+
+
+def _unloaded_paths(cluster: LocalCluster, node: LocalNode) -> list[Path]:
+    """The data in its directory that are newer than those that it would load. Its AOF may have been turned
+    on at run time, or its `dir` edited. The snapshot beside a loaded AOF adds nothing. Raises CtlError.
+    """
+    conf = cluster.conf_path(node)
+    kind, loaded = loaded_path(conf)
+    paths = [conf.parent / path.name for path in data_paths(conf)]
+    try:
+        loaded_s = max((file.stat().st_mtime for file in files_in(loaded)), default=0)
+        return [
+            path
+            for path in paths[1 if kind == "AOF" and loaded_s else 0 :]
+            if any(file.stat().st_mtime > loaded_s and not _has_no_keys(file) for file in files_in(path))
+        ]
+    except OSError:  # a broken disk may be the reason for the removal
+        return []
 
 
 def keep_overridden(cluster: LocalCluster, silent: Collection[str], on_event: OnEvent) -> None:

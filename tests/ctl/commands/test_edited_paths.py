@@ -1,0 +1,69 @@
+"""Local nodes with included files, or with their data elsewhere than node.conf says."""
+
+from __future__ import annotations
+
+import os
+import signal
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ctl.execute.local import cluster as local
+from programs import program
+from small_clusters import Create, send
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+
+def append(ctl: Any, port: int, text: str) -> None:
+    with (ctl.directory / str(port) / "node.conf").open("a") as conf:
+        conf.write(text)
+
+
+def test_an_added_node_follows_edits_of_an_included_file(ctl: Any, create: Create, tmp_path: Path) -> None:
+    (common := tmp_path / "common.conf").write_text("dir ./\ntimeout 100\nuser gone on >secret +@all\n")
+    port = create(1, 0, f"--node-option=include={common}")
+    ctl("add-node", "--replica-of", str(port), "--yes")
+    ctl("stop")
+    common.write_text("dir ./\ntimeout 200\n")
+    ctl("start")
+    for each in (port, port + 1):
+        assert send(each, "CONFIG GET timeout") == ["timeout", "200"]
+        assert send(each, "ACL USERS") == ["default"]
+
+
+@pytest.mark.parametrize("change", ["an AOF at run time", "an edited dir"])
+def test_a_removal_keeps_files_that_the_node_would_not_load(
+    ctl: Any, create: Create, tmp_path: Path, change: str
+) -> None:
+    port = create(2, 1)
+    send(port, "SET a kept", "WAIT 1 0", "SAVE")
+    ctl("stop", str(port + 1))
+    send(port, "SET b later")
+    if change == "an edited dir":
+        send(port, "SAVE")
+        append(ctl, port, f"dir {tmp_path}\n")
+    else:
+        send(port, "CONFIG SET appendonly yes")
+        wait_until(lambda: [*ctl.directory.glob(f"{port}/appendonlydir/*.base.rdb")])
+    os.kill(send(port, "INFO")["process_id"], signal.SIGKILL)
+    wait_until(lambda: not ctl.cluster.nodes[0].running)
+    local.launch(ctl.cluster, ctl.cluster.nodes[1:])
+    wait_until(lambda: "PONG" in ctl("call", "--node", str(port + 1), "PING", status=None))
+    ctl("failover", str(port + 1), "--takeover", "--yes")
+    ctl("remove-node", str(port), "--yes")
+    assert not (ctl.directory / str(port)).exists()
+    assert any(b"later" in file.read_bytes() for file in ctl.directory.rglob("*.rdb"))
+
+
+def test_an_upgrade_leaves_a_shared_folder_of_aofs(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 1, "--server", program("redis-8/redis-server"), "--node-option=appendonly=yes")
+    ctl("stop")
+    for each in (port, port + 1):
+        names = f"dbfilename {each}.rdb\nappendfilename {each}.aof\n"
+        append(ctl, each, f"dir {tmp_path}\n{names}cluster-config-file {ctl.directory}/{each}/nodes.conf\n")
+    ctl("start")
+    ctl("upgrade", "--server", "shoal", "--yes", status=1)
+    assert len([*tmp_path.glob("appendonlydir/[0-9]*.manifest")]) == 2
