@@ -13,11 +13,12 @@ from typing import Any, NamedTuple
 
 from gossip.slots import SLOT_COUNT
 from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
-from node.base.steps import Steps
+from node.base.steps import Steps, at_once
 from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.client.registry import Clients
+from node.dataset.database import can_list
 from node.fanout.query import KeyScope, OldNodeError, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import OK
@@ -75,7 +76,10 @@ class Deletions:
         """Returns the keys to delete now, and whether they are the last. Raises CommandError."""
         request, progress = self._running.pop(client, (0, None))
         if not client.may_block or client.from_primary:
-            return _copied(index.keys()), True
+            at_once(index.scanned())
+            if not (client.from_primary or client.is_loader):
+                _check_memory(index)
+            return _copied(index.documents.keys_in(_ALL_SLOTS, 0, _NUMBERS) or []), True
         if progress is None or request != client.total_commands:  # an error has ended the earlier one
             self._running = {other: each for other, each in self._running.items() if not other.closing}
             progress = DeletionProgress(index.schema.identity)
@@ -114,6 +118,7 @@ class BatchQuery:
         view, slots = (yield from self._index.view_for(set, scope)), scope.slots or _ALL_SLOTS
         match scope.argument:
             case None:
+                _check_memory(self._index)
                 return _read_batch(self._index, slots, int(view.count), 0, _NUMBERS).keys
             case [int(position), int(size)] if 0 <= position < _NUMBERS and 0 < size < _NUMBERS:
                 return _read_batch(self._index, slots, int(view.count), position, size)
@@ -127,6 +132,12 @@ class BatchQuery:
             parts = [(keys, 0, 0) for keys in (yield from shards.ask())]
         self._progress.advance([_Batch(*part) for part in parts])
         return OK
+
+
+def _check_memory(index: Index) -> None:
+    """Raises CommandError unless all keys can be listed. Each gets a command as well as a change."""
+    if not can_list(2 * index.documents.count, index.documents.name_bytes()):
+        raise CommandError(NO_MEMORY_FOR_COMMAND)
 
 
 def _copied(keys: list[bytes | memoryview]) -> list[bytes]:

@@ -151,6 +151,9 @@ cdef class Documents:
     def memory_bytes(self):
         return self.capacity * _NUMBER_BYTES + self.key_bytes
 
+    def name_bytes(self):
+        return self.key_bytes
+
     def key_table_bytes(self):
         return table_bytes(&self.table)
 

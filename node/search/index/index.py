@@ -17,7 +17,7 @@ from typing import IO, ClassVar
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.clock import Clock
 from node.base.errors import CommandError
-from node.base.steps import Steps, at_once
+from node.base.steps import Steps
 from node.dataset.database import Database
 from node.engine.core.memory import counted_bytes
 from node.fanout.query import REPORTED, KeyScope
@@ -179,10 +179,6 @@ class Index:
             if count := (yield from count_in_scope(view, Term(self.words, view, term, None))):
                 counts[term] = count
         return counts
-
-    def keys(self) -> list[bytes | memoryview]:
-        at_once(self.scanned())
-        return self.documents.keys_in(_ALL_SLOTS, 0, 1 << 31) or []
 
     def weights(self, names: frozenset[bytes] | None, kind: int) -> bytes:
         """Returns the weights of the TEXT fields of these names and this kind, as `Terms` takes them."""
