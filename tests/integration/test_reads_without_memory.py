@@ -264,13 +264,50 @@ def test_a_refused_union_leaves_room_for_other_requests(node, call):
         assert call("APPEND", "new", bytes(2 * MB)) == 2 * MB
 
 
-def test_the_reply_of_a_search_in_a_thread_is_checked(ready_node):
-    node = ready_node("--save", "")
-    call = node.connect().call
+def test_the_reply_of_a_search_in_a_thread_is_checked(node, call):
     fill = (
         "for i = 1, 15000 do redis.call('VADD', 'k', 'VALUES', 2, i, 1, i, 'EF', 1, 'SETATTR', ARGV[1]) end"
     )
     call("EVAL", fill, 0, '{"a":"%s"}' % ("x" * 4000))
-    with room_of(node.process.pid, 80 << 20):
+    with room_of(node.process.pid, 80 * MB):
         reply = call("VSIM", "k", "ELE", 1, "COUNT", 15_000, "TRUTH", "WITHATTRIBS")
         assert str(reply).startswith("OOM the reply is too large")
+
+
+def test_deleting_all_documents_at_once_is_refused(node, call):
+    call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
+    call("EVAL", "for i = 1, 50000 do redis.call('HSET', ARGV[1] .. i, 'f', 1) end", 0, "k" * 1000)
+    with room_of(node.process.pid, 40 * MB):
+        call("MULTI")
+        call("FT.DROPINDEX", "i", "DD")
+        assert str(call("EXEC")[0]).startswith("OOM")
+        assert call("DBSIZE") == 50_000
+
+
+def test_an_entry_reaches_as_many_blocked_readers_as_fit(node, call):
+    readers = [node.connect() for _ in range(200)]
+    for reader in readers:
+        reader.socket.sendall(b"XREAD BLOCK 0 STREAMS k 0\r\n")
+    wait_until(lambda: b"blocked_clients:200" in call("INFO", "clients"))
+    with room_of(node.process.pid, 40 * MB):
+        assert call("XADD", "k", 1, "f", "x" * 900_000) == b"1-0"
+        replies = (reader.reply() for reader in readers)
+        assert {each[0][0] if isinstance(each, list) else str(each)[:3] for each in replies} == {b"k", "OOM"}
+
+
+def test_a_message_reaches_as_many_subscribers_as_fit(node, call):
+    subscribers = [node.connect() for _ in range(500)]
+    for subscriber in subscribers:
+        subscriber.call("SUBSCRIBE", "c")
+    with room_of(node.process.pid, 40 * MB):
+        call("PUBLISH", "c", "x" * 250_000)
+        wait_until(lambda: 0 < call("PUBSUB", "NUMSUB", "c")[1] < 500)
+
+
+def test_a_prompt_subscriber_stays_while_memory_is_short(node, call):
+    subscriber, message = node.connect(), b"x" * 30_000
+    subscriber.call("SUBSCRIBE", "c")
+    with room_of(node.process.pid, 12 * MB):
+        for _ in range(300):
+            call("PUBLISH", "c", message)
+            assert subscriber.reply()[-1] == message
