@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from address_space import room_of
-from connections import redis_client, wait_for_log
+from connections import redis_client
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -40,9 +40,6 @@ class Shards:
     def short_of_memory(self):
         self.client.memory_purge()
         return room_of(self.client.info()["process_id"], 40 * MB)
-
-    def limit_memory(self) -> None:
-        self.client.config_set("maxmemory", self.client.info()["used_memory"] + 5 * MB)
 
 
 @pytest.fixture
@@ -83,17 +80,20 @@ def test_what_needs_a_list_is_refused(shards):
 
 def test_comparing_old_keys_evicts_none(shards):
     shards.fill(name_bytes=200)
-    shards.limit_memory()
-    shards.client.config_rewrite()
+    limit_bytes = shards.client.info()["used_memory"] + 5 * MB
     shards.client.save()
     shards.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", shards.peer.node_id)
     wait_until(lambda: shards.client.dbsize() == 0)
     shards.call("CLUSTER", "SAVECONFIG")
     for node in (shards.node, shards.peer):
         node.kill()
-    for node in (shards.node, shards.peer):
+    for node in (shards.peer, shards.node):
         node.restart()
-    wait_for_log(shards.node, "loaded from old files")
     with redis_client(shards.node) as client:
-        assert client.config_get("maxmemory") != {"maxmemory": "0"}
+
+        def are_compared() -> bool:
+            client.config_set("maxmemory", limit_bytes)  # evicts, also while the cluster is down
+            return "loaded from old files" in (shards.node.directory / "node.log").read_text()
+
+        wait_until(are_compared)
         assert client.dbsize() == COUNT

@@ -284,6 +284,15 @@ def test_deleting_all_documents_at_once_is_refused(node, call):
         assert call("DBSIZE") == 50_000
 
 
+def test_documents_are_rescanned_in_small_batches(node, call):
+    call("EVAL", "for i = 1, 5000 do redis.call('HSET', ARGV[1] .. i, 'f', 1) end", 0, "k" * 10_000)
+    call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
+    assert call("FT.SEARCH", "i", "*", *COUNT) == [5000]
+    with short_of_memory(node):
+        call("SWAPDB", 0, 1)
+        assert call("FT.SEARCH", "i", "*", *COUNT) == [0]
+
+
 def test_an_entry_reaches_as_many_blocked_readers_as_fit(node, call):
     readers = [node.connect() for _ in range(200)]
     for reader in readers:

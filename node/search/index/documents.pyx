@@ -117,6 +117,15 @@ cdef class Documents:
             needed = _grown(needed)
         return (self.capacity - needed) * _NUMBER_BYTES + self.dead.capacity
 
+    def batch_size(self, uint32_t start, uint32_t count, size_t max_bytes):
+        """How many of `count` document numbers it takes for their names to reach `max_bytes`; 0 after the last number."""
+        cdef uint32_t doc = start
+        cdef size_t size = 0
+        while doc < min(start + count, self.end) and size < max_bytes:
+            size += key_bytes(self.all[doc].record) if is_current(&self.all[doc]) else 0
+            doc += 1
+        return doc - start
+
     def keys_in(self, bytes slots not None, uint32_t start, uint32_t count):
         """Returns the keys of `count` document numbers in the slots whose byte is not 0; None after the last number.
 

@@ -370,10 +370,9 @@ class Index:
         while self._unscanned:
             scanning, self._unscanned = self._unscanned, SlotSet()
             self._slots_left, marks, start = len(scanning), _marks_of(scanning), 0
-            while (keys := self.documents.keys_in(marks, start, 8 * _STEP_KEYS)) is not None:
-                start += 8 * _STEP_KEYS
-                self.indexer.enqueue(keys)
-                keys.clear()
+            while count := self.documents.batch_size(start, 8 * _STEP_KEYS, _STEP_BYTES):
+                self.indexer.enqueue(self.documents.keys_in(marks, start, count) or [])
+                start += count
                 yield from self._update()
             queued_keys = queued_bytes = 0
             if self._database.count < len(scanning) // 2:  # most slots are empty
