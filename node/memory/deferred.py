@@ -177,6 +177,8 @@ class DeferredSurplus:
         self._original = original
         size_bytes = self._key_bytes(own) - original.key_bytes
         missing_bytes = original.surplus_bytes - size_bytes
+        if error_bytes and not original.surplus_bytes and size_bytes > _WARM_BYTES:
+            missing_bytes = _WARM_BYTES // 2  # the usual amount, since no earlier surplus shows it
         if 0 < missing_bytes <= min(size_bytes, _WARM_BYTES):
             size_bytes += missing_bytes
             self._original = original._replace(

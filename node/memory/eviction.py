@@ -129,6 +129,8 @@ class Indexes(IndexProgress, Protocol):
     """The search indexes: see `node.search.service`."""
 
     def dead_bytes(self) -> int: ...
+    def object_bytes(self) -> int: ...
+    def exempt_bytes(self) -> int: ...
     def unbuilt_bytes(self) -> int: ...
     def purge_some(self) -> bool: ...
     def dropped_bytes(self) -> int: ...
@@ -298,8 +300,10 @@ class Eviction:
         return self._surplus.for_copies(self._usage(self.not_counted_bytes()), self._limit_bytes)
 
     def _usage(self, not_counted_bytes: int) -> DataUsage:
-        object_bytes = max(self._watch.object_bytes() - self._queries.charged_bytes, 0)
-        other_bytes = self._indexes.live_bytes() - self._vacant_bytes() - self._entries.size_bytes
+        search_bytes = self._queries.charged_bytes + self._indexes.object_bytes()
+        object_bytes = max(self._watch.object_bytes() - search_bytes, 0)
+        other_bytes = self._indexes.live_bytes() - self._indexes.exempt_bytes()
+        other_bytes -= self._vacant_bytes() + self._entries.size_bytes
         other_bytes += self._replication.backlog_reserve.counted_bytes()
         other_bytes += topics_bytes() + self._tracked_keys.size_bytes + object_bytes
         stale_bytes = self._counted_dead_bytes() + self._indexes.dropped_bytes()

@@ -39,6 +39,7 @@ from node.search.catalog.files import (
     saved_command,
     take_records,
 )
+from node.search.index.exemptions import exempt_index_bytes
 from node.search.index.index import Index
 from node.search.index.indexer import IndexTotals
 from node.search.index.schema import Schema
@@ -270,6 +271,14 @@ class Search:
         """Estimates what the indexes have yet to take for the keys of a file."""
         waiting = (index for index in self.indexes.values() if index.expected_bytes)
         return sum(max(index.expected_bytes - index.needed_bytes(), 0) for index in waiting)
+
+    def object_bytes(self) -> int:
+        """The part of `live_bytes` that is Python's objects."""
+        return sum(index.forms_bytes() for index in self.indexes.values())
+
+    def exempt_bytes(self) -> int:
+        """The part of `live_bytes` that does not count toward maxmemory."""
+        return exempt_index_bytes()
 
     def scanned_bytes(self) -> int:
         return Index.scanned_bytes

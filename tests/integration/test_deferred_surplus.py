@@ -244,6 +244,19 @@ def test_reads_that_took_the_original_above_its_limit_cost_no_keys_at_a_restart(
         assert_has_the_originals_room(client)
 
 
+def test_the_stems_of_an_index_are_no_surplus() -> None:
+    with Node(config=CONFIG) as node:
+        client = connect(node)
+        node.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+        for key in range(200):
+            client.hset(next(NAMES), "t", " ".join(f"w{key}x{at}walking" for at in range(100)))
+        client.config_set("maxmemory", LIMIT)  # measures the stems
+        fill(client, 0.95)
+        client.save()
+        node.restart()
+        assert deferred(client) < 0.05
+
+
 def test_the_keys_of_a_writable_replica_are_no_surplus() -> None:
     own_writes = {"replica-read-only": "no", "replica-ignore-maxmemory": "no"}
     with Node(config=CONFIG) as primary, Node(config=CONFIG | own_writes) as replica:

@@ -216,19 +216,19 @@ class Index:
 
     def memory_bytes(self) -> int:
         sizes = (size for name, size in self.statistics().items() if name.endswith("_bytes"))
-        return sum(sizes) + self._forms_bytes()
+        return sum(sizes) + self.forms_bytes()
 
     def needed_bytes(self) -> int:
         """Estimates what a copy of the present entries takes of maxmemory."""
         exempt_bytes = sum(each.exempt_bytes() for each in self._terms())
         return self.memory_bytes() - exempt_bytes - self.indexer.dead_bytes - self.indexer.vacant_bytes
 
-    def _forms_bytes(self) -> int:
+    def forms_bytes(self) -> int:
         return len(self.stems.forms) * _STEM_BYTES + len(self.sounds.words) * _SOUND_BYTES
 
     def vocabulary_bytes(self) -> int:
         """Estimates the memory of the distinct words and tags."""
-        return sum(map(len, self._terms())) * _TERM_BYTES + self._forms_bytes()
+        return sum(map(len, self._terms())) * _TERM_BYTES + self.forms_bytes()
 
     def bytes_in(self, slots: SlotSet) -> Steps[tuple[int, int]]:
         """Estimates what these slots' keys take, and how much of that is vocabulary.
@@ -241,7 +241,7 @@ class Index:
         if self.is_dropped:
             return 0, 0
         entry_bytes, vocabulary_bytes = (
-            self.indexer.entry_bytes + self._forms_bytes(),
+            self.indexer.entry_bytes + self.forms_bytes(),
             self.vocabulary_bytes(),
         )
         other_bytes = max(self.memory_bytes() - entry_bytes - self.indexer.vacant_bytes, 0)
