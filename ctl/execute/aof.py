@@ -61,6 +61,11 @@ async def await_aof(
         await trio.sleep(POLL_EVERY_S)
 
 
+def cannot_append(info: Mapping[str, str]) -> bool:
+    """Whether a node with this INFO has writes that it would lose at its exit."""
+    return info.get("aof_enabled") == "1" and info.get("aof_last_write_status") == "err"
+
+
 def may_be_writing_first(info: Mapping[str, str], aof: Path | None) -> bool:
     """Whether a node with this INFO may be busy with its first AOF."""
     return info.get("aof_enabled") == "1" and _is_busy(info) and not _is_routine(info, aof)

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
-from ctl.plan.change import Attach, Configure, Failover, Join, Leave, Move, Step
+from ctl.plan.change import Attach, Configure, Failover, Join, Leave, Move, Restart, Step
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot, Member
@@ -23,7 +23,7 @@ _GOSSIPED = re.compile(r"^cluster-announce-|-no-failover$|^availability-zone$") 
 
 def changes_topology(steps: Iterable[Step]) -> bool:
     return any(
-        isinstance(step, Move | Join | Leave | Attach | Failover | AssignSlots | BumpEpoch | Meet)
+        isinstance(step, Move | Join | Leave | Attach | Failover | Restart | AssignSlots | BumpEpoch | Meet)
         or (isinstance(step, Configure) and any(map(_GOSSIPED.search, step.values)))
         for step in steps
     )

@@ -126,6 +126,11 @@ class PasswordRotator:
 
     async def take_back_drop(self) -> None:
         """Makes the old passwords work again, alongside the new one."""
+        found = await self._look()
+        if all(self._old.intersection(holding.passwords or ()) for _, holding in found.nodes):
+            await self._forget_revoked()
+        elif len(self._old) > 1:
+            self._context.note_once(f"{self._step.user} gets back all passwords that it had at the start.")
         await self._round(self._old)
 
     async def take_back_add(self) -> None:
@@ -144,10 +149,17 @@ class PasswordRotator:
         await self._keep_only(self._old, wanted)
 
     async def _forget_revoked(self) -> bool:
-        """Limits the old passwords to those that a node still has. True if a removed one is needed anyway."""
+        """Limits the old passwords to those that are not revoked. True if a removed one is needed anyway."""
         found = await self._look()
         held = frozenset(each for _, holding in found.nodes for each in holding.passwords or ()) - self._new
-        kept = self._old & held or held or self._old
+        revoked = {
+            each
+            for node, holding in found.holdings.items()
+            if self._old.intersection(present := holding.passwords or ())
+            for each in self._step.before.get(node, ())
+            if each not in present
+        }
+        kept = (self._old & held) - revoked or self._old & held or held or self._old
         if (login := self._readable(self._old, found)) and not self._readable(kept, found):
             kept |= {hash_of(login)}
         self._old = kept

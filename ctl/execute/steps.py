@@ -501,7 +501,7 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
     for member in nodes:
         earlier = step.values if backward else step.before[member.node_id]
         if _has_aof(earlier) and not _has_aof(wanted[member.node_id]):
-            await _replace_aof(context, _address_of(member))
+            await _replace_aof(context, member)
     if step.rewrite:
         for member in nodes:
             await _rewrite(context, member, step.values)
@@ -519,16 +519,25 @@ def _has_aof(values: Mapping[str, str]) -> bool:
     return values.get("appendonly", "").lower() == "yes"
 
 
-async def _replace_aof(context: ChangeContext, node: Address) -> None:
-    """Takes the snapshot that the node now starts from. A full disk may be the reason for the change."""
+async def _replace_aof(context: ChangeContext, member: Member) -> None:
+    """Takes the snapshot that the node now starts from, unless its AOF had failed. The change is then meant
+    to allow writes again, and a failed snapshot would prevent that.
+    """
+    node, before = _address_of(member), member.view.info if member.view else {}
     if await readable_settings(context.fleet, node, "save") == {"save": ""}:
         context.note_once("Without an AOF or save points, a restart loses a node's keys.")
+        return
+    if "err" in (before.get("aof_last_write_status"), before.get("aof_last_bgrewrite_status")):
+        context.note_once(f"A restart of {node} loses keys until you repair its disk and send BGSAVE.")
         return
     context.say(f"save {node}")
     try:
         await save_data(context.fleet, node)
     except CtlError as error:
-        context.note_once(f"A restart before the next snapshot loses keys: {error.text}.")
+        context.note_once(
+            f"A restart before the next snapshot loses keys: {error.text}. Until then the node refuses "
+            "writes, unless you set stop-writes-on-bgsave-error no."
+        )
 
 
 def _record_password(context: ChangeContext, password: str, restored: str) -> None:

@@ -19,7 +19,7 @@ from typing import NoReturn
 import trio
 
 from ctl.errors import CtlError, RevertedError, UnreachableError
-from ctl.execute.aof import NoAofError, await_aof
+from ctl.execute.aof import NoAofError, await_aof, cannot_append
 from ctl.execute.context import ChangeContext
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.former_state import (
@@ -306,6 +306,10 @@ class _NodeUpgrade:
             raise RevertedError(
                 outage(member),
                 f"The plan relies on one. Send `CLUSTER REPLICATE {member.node_id}` to its former replica.",
+            )
+        if cannot_append(member.view.info):
+            raise RevertedError(
+                f"{self._name} has no replica, and cannot write its AOF", "Free space on its disk first."
             )
         settings = await self._persistence(snapshot)
         try:

@@ -501,6 +501,8 @@ class _Planner:
         return bool(self._wishes.keep) and not self._wishes.has_run
 
     def _choice(self, doubt: str) -> str:
+        if self._wishes.keep == "source" and self._wishes.has_run:
+            return "the owner now has the value that clients see: --keep source | target"
         if self._wishes.keep != "newer":
             return "--keep source | target"
         return f"ctl cannot tell which value is newer{doubt and f' ({doubt})'}: --keep source | target"

@@ -37,6 +37,7 @@ def test_changes_wait_for_a_copy_that_would_survive(
         f"failover {port + 1}",
         f"add-node --replica-of {port} --dry-run",
         f"apply {plan}",
+        "upgrade --server shoal",
         "set-config cluster-replica-no-failover yes",
     ):
         assert "cannot write nodes.conf" in ctl(*line.split(), "--yes", status=1)

@@ -193,3 +193,15 @@ def test_a_failover_by_sentinels_keeps_edits(watched: Any, primary: int) -> None
     assert send(primary + 1, "INFO")["role"] == "master"
     for port in (primary, primary + 1):
         assert "777" in send(port, "CONFIG GET timeout")
+
+
+def test_a_rollback_spreads_no_password_that_one_node_has_kept(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    ctl("call", "ACL", "SETUSER", "app", "on", ">old", ">leaked", "+@all")
+    with Redis(port=port, username="app", password="old") as client:
+        client.ping()
+        ctl("rotate-password", "app", "--wait=0.1", "--yes", status=1, SHOAL_NEW_PASSWORD="new")
+    send(port, "ACL SETUSER app <leaked")
+    ctl("rollback", "--yes")
+    with Redis(port=port) as client:
+        assert client.acl_getuser("app")["passwords"] == [hash_of("old")]

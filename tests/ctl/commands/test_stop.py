@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import resource
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -15,14 +17,45 @@ from waiting import wait_until
 pytestmark = pytest.mark.extended
 
 
-def test_a_primary_that_cannot_append_is_not_stopped(ctl: Any, create: Create) -> None:
-    port = create(1, 0, "--node-option=appendonly=yes", "--node-option=save=")
-    pid, limits = ctl.cluster.nodes[0].process.pid, resource.getrlimit(resource.RLIMIT_FSIZE)
+ONLY_AOF = "--node-option=appendonly=yes", "--node-option=save="
+
+
+@contextmanager
+def failing_aof(port: int, primary: int) -> Iterator[None]:
+    pid, limits = send(port, "INFO")["process_id"], resource.getrlimit(resource.RLIMIT_FSIZE)
+    wait_until(
+        lambda: send(port, "INFO")["aof_current_size"] and not send(port, "INFO")["aof_rewrite_in_progress"]
+    )
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (200_000, limits[1]))
-    send(port, f"SET large {'x' * 300_000}")
+    send(primary, f"SET large {'x' * 300_000}")
     wait_until(lambda: send(port, "INFO")["aof_last_write_status"] == "err", "the write has failed")
-    assert "cannot write its AOF" in ctl("stop", "--timeout=0.1", status=1)
-    resource.prlimit(pid, resource.RLIMIT_FSIZE, limits)
+    yield
+    with suppress(ProcessLookupError):
+        resource.prlimit(pid, resource.RLIMIT_FSIZE, limits)
+
+
+def test_a_primary_that_cannot_append_is_stopped_if_its_replica_stays(ctl: Any, create: Create) -> None:
+    port = create(2, 1, *ONLY_AOF)
+    with failing_aof(port, port):
+        assert "cannot write its AOF" in ctl("stop", "--timeout=0.1", status=1)
+        ctl("stop", str(port))
+    assert send(port + 1, "DBSIZE") == 2
+
+
+def test_a_replica_that_cannot_append_outlives_its_crashed_primary(ctl: Any, create: Create) -> None:
+    port = create(2, 1, *ONLY_AOF, "--node-option=replica-ignore-disk-write-errors=yes")
+    with failing_aof(port + 1, port):
+        processes.send_signal(ctl.cluster.nodes[0].process, signal.SIGKILL)
+        wait_until(lambda: not ctl.cluster.nodes[0].running)
+        assert "cannot write its AOF" in ctl("stop", "--timeout=0.1", status=1)
+
+
+def test_a_primary_that_cannot_append_is_not_stopped(ctl: Any, create: Create) -> None:
+    port = create(1, 0, *ONLY_AOF)
+    with failing_aof(port, port):
+        assert "cannot write its AOF" in ctl("stop", "--timeout=0.1", status=1)
+        upgrade = "upgrade", f"--addr=127.0.0.1:{port}", "--restart-command=false", "--allow-outage", "--yes"
+        assert "cannot write its AOF" in ctl(*upgrade, status=1)
     ctl("stop")
     ctl("start")
     assert send(port, "STRLEN large") == 300_000
