@@ -77,7 +77,7 @@ class MigrationSource:
         self._slot_pause = slot_pause
         self._recorded = recorded
         self._feed = feed
-        feed.on_loss.append(lambda: self._end_all("There is no memory to copy a long change"))
+        feed.on_loss.append(self._changes_lost)
         self._timers = context.timers
         self._loop = context.loop
         self._scripting = scripting
@@ -218,6 +218,12 @@ class MigrationSource:
     def demoted(self) -> None:
         """Ends all exports, because this node has become a replica."""
         self._end_all("A failover occurred during slot export")
+
+    def _changes_lost(self) -> None:
+        """The slots of a granted export have had no changes, and its target may own them already."""
+        for export in list(self._exports.values()):
+            if export.job.state is not MigrationState.GRANTED:
+                export.end(MigrationState.FAILED, "There is no memory to copy a long change")
 
     def _end_all(self, why: str) -> None:
         for export in list(self._exports.values()):

@@ -179,6 +179,16 @@ class TestInCluster:
             wait_until(lambda: b"failed" in call("CLUSTER", "GETSLOTMIGRATIONS")[0])
             assert call("GET", "{a}") == b"1"
 
+    def test_a_granted_move_goes_on(self, node, call, other):
+        """Its target may own the slot already, so the source must not open it again."""
+        call("CONFIG", "SET", "slot-migration-max-pause", 300_000)
+        other("DEBUG", "SLOTMIGRATION", "PREVENT-FAILOVER", 1)
+        call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", other("CLUSTER", "MYID"))
+        wait_until(lambda: b"failover-granted" in call("CLUSTER", "GETSLOTMIGRATIONS")[0])
+        with room(node, 120):
+            assert call("SET", "b", NAME) == b"OK"
+        assert b"failover-granted" in call("CLUSTER", "GETSLOTMIGRATIONS")[0]
+
     def test_its_import_is_discarded(self, call, peer, other):
         call("SET", NAME, 1)
         call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
