@@ -296,8 +296,10 @@ class Eviction:
     def surplus_bytes(self) -> int:
         return self._surplus.size_bytes
 
-    def usage_for_copies(self) -> DataUsage:
-        return self._surplus.for_copies(self._usage(self.not_counted_bytes()), self._limit_bytes)
+    def usage_for_copies(self, least_other_bytes: int) -> DataUsage:
+        own = self._usage(self.not_counted_bytes())
+        own = own._replace(other_bytes=max(own.other_bytes, least_other_bytes))
+        return self._surplus.for_copies(own, self._limit_bytes)
 
     def _usage(self, not_counted_bytes: int) -> DataUsage:
         search_bytes = self._queries.charged_bytes + self._indexes.object_bytes()

@@ -47,6 +47,7 @@ class UsageMarks:
         self._marked_bytes = self._marked_ms = self._change_count = 0
         self._readers: object = None
         self._aof_offset = self._aof_key_bytes = 0  # at its last mark
+        self._drained_other_bytes = 0
         self._has_begun = self._is_aof_current = False
         context.databases[0].on_mark.append(self._take)
 
@@ -93,11 +94,16 @@ class UsageMarks:
             aof.annotate(b"#%b%b\r\n" % (USAGE, _FIGURES % usage))
             self._aof_offset, self._aof_key_bytes = aof.offset, usage.key_bytes
 
+    def remember_clients(self) -> None:
+        """Call before a shutdown sends them away. They will return to this node or its successor."""
+        if usage := self._usage():
+            self._drained_other_bytes = usage.other_bytes
+
     def _usage(self) -> DataUsage | None:
         """None if the node needs no marks."""
         if not self._config[directives.MAXMEMORY]:
             return None
-        usage = self._eviction.usage_for_copies()
+        usage = self._eviction.usage_for_copies(self._drained_other_bytes)
         self._has_begun |= usage.key_bytes + usage.object_bytes > _SMALL_BYTES
         return usage if self._has_begun else None
 

@@ -212,8 +212,9 @@ def test_the_state_of_the_originals_clients_hides_no_surplus(state: str) -> None
             assert_has_the_originals_room(client)
 
 
-def test_the_clients_of_a_proxy_port_hide_no_surplus() -> None:
-    config = CONFIG | {"zset-max-listpack-entries": 0}
+@pytest.mark.parametrize("save_points", ["", "9999 1"])
+def test_the_clients_of_a_proxy_port_hide_no_surplus(save_points: str) -> None:
+    config = CONFIG | {"zset-max-listpack-entries": 0, "save": save_points}
     with Cluster(shards=1, replicas=0, proxy=True, config=config) as cluster, ExitStack() as connections:
         [node] = cluster.nodes
         client = redis.Redis(port=node.port, db=1, socket_timeout=60)
