@@ -29,6 +29,7 @@ from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
 from node.engine.core.long_names cimport can_copy
+from node.registry.command cimport READONLY, Command
 
 from node.engine.core.memory import exempt_bytes
 from node.resp.encode import RESP2, RESP3
@@ -347,7 +348,7 @@ cdef class Client:
         if self.depth and can_copy(size, 2):
             append(&self.pending_pushes, data, size)
             return
-        if self.depth or not (can_allocate(size) if self.unsent_bytes() + size > UNREAD_BYTES else _has_room(self, size)):
+        if self.depth or not _has_room(self, size) or (self.unsent_bytes() + size > UNREAD_BYTES and not can_allocate(size)):
             self.has_overflowed = True
         elif not self.is_holding():
             append_output(&self.output, data, size)
@@ -388,8 +389,9 @@ cdef class Client:
         return True
 
     cdef void answer(self, const char* reply, size_t size) noexcept nogil:
-        """Queues the reply to the request that blocked the client."""
-        if size > SHORT_OUTPUT_BYTES and not _has_room(self, size):
+        """Queues the reply to the request that blocked the client. Only a read's is refused, since a pop cannot be repeated."""
+        cdef bint is_read = self.command != NULL and (<Command> self.command).flags & READONLY != 0
+        if is_read and size > SHORT_OUTPUT_BYTES and not _has_room(self, size):
             reply, size = _TOO_LARGE, strlen(_TOO_LARGE)
         if self.admits_answer(size, size and reply[0] == c"-"):
             self.write(reply, size)

@@ -304,6 +304,26 @@ def test_an_entry_reaches_as_many_blocked_readers_as_fit(node, call):
         assert {each[0][0] if isinstance(each, list) else str(each)[:3] for each in replies} == {b"k", "OOM"}
 
 
+def test_popped_jobs_reach_their_workers_while_memory_is_short(node, call):
+    workers, job = [node.connect() for _ in range(80)], b"x" * 100_000
+    call("RPUSH", "held", *[job] * len(workers))
+    for worker in workers:
+        worker.socket.sendall(b"BLPOP jobs 0\r\n")
+    wait_until(lambda: b"blocked_clients:80" in call("INFO", "clients"))
+    with room_of(node.process.pid, 14 * MB):
+        call("RENAME", "held", "jobs")
+        assert all(worker.reply() == [b"jobs", job] for worker in workers)
+
+
+def test_documents_with_long_names_are_deleted_in_batches(node, call):
+    call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
+    for number in range(100):
+        call("HSET", "k" * MB + str(number), "f", 1)
+    with room_of(node.process.pid, 70 * MB):
+        assert call("FT.DROPINDEX", "i", "DD") == b"OK"
+    assert call("DBSIZE") == 0
+
+
 def test_a_message_reaches_as_many_subscribers_as_fit(node, call):
     subscribers = [node.connect() for _ in range(500)]
     for subscriber in subscribers:
@@ -311,6 +331,16 @@ def test_a_message_reaches_as_many_subscribers_as_fit(node, call):
     with room_of(node.process.pid, 40 * MB):
         call("PUBLISH", "c", "x" * 250_000)
         wait_until(lambda: 0 < call("PUBSUB", "NUMSUB", "c")[1] < 500)
+
+
+def test_many_short_messages_close_the_subscribers_that_do_not_fit(node, call):
+    subscribers = [node.connect() for _ in range(300)]
+    for subscriber in subscribers:
+        subscriber.call("SUBSCRIBE", "c")
+    with room_of(node.process.pid, 110 * MB):
+        call("EVAL", "for i = 1, 5000 do redis.call('PUBLISH', 'c', ARGV[1]) end", 0, "x" * 100)
+        wait_until(lambda: call("PUBSUB", "NUMSUB", "c")[1] < 300)
+    assert call("PING") == b"PONG"
 
 
 def test_a_prompt_subscriber_stays_while_memory_is_short(node, call):

@@ -26,6 +26,7 @@ from node.search.index.index import Index
 
 BATCH_KEYS = 128
 _GRAPH_COST = 16  # removing a node from a graph takes as long as deleting so many keys
+_BATCH_BYTES = 4 << 20  # of names
 _READS_MAX = 256  # of ranges of numbers in one batch; most may be unused
 _NUMBERS = 1 << 31  # of documents
 _ALL_SLOTS = b"\1" * SLOT_COUNT
@@ -148,16 +149,22 @@ def _copied(keys: list[bytes | memoryview]) -> list[bytes]:
     return copies
 
 
+def _fits_one_batch(index: Index) -> bool:
+    end = index.documents.batch_size(0, _NUMBERS, _BATCH_BYTES)
+    return not index.documents.batch_size(end, 1, _BATCH_BYTES)
+
+
 def _read_batch(index: Index, slots: bytes, count: int, position: int, size: int) -> _Batch:
     """Returns about `size` of the `count` keys in these slots."""
     index.delay_purge()
-    if count <= size:
-        return _Batch(_copied((count and index.documents.keys_in(slots, 0, _NUMBERS)) or []), 0, 0)
+    documents = index.documents
+    if not count or size == _NUMBERS or (count <= size and _fits_one_batch(index)):
+        return _Batch(_copied((count and documents.keys_in(slots, 0, _NUMBERS)) or []), 0, 0)
     keys: list[bytes] = []
     for _ in range(_READS_MAX):
-        more = index.documents.keys_in(slots, position, size)
-        position = 0 if more is None else position + size
-        keys += _copied(more or [])
-        if more is None or len(keys) >= size:
+        numbers = documents.batch_size(position, size, _BATCH_BYTES)
+        keys += _copied(documents.keys_in(slots, position, numbers) or [])
+        position = position + numbers if numbers else 0
+        if not numbers or len(keys) >= size or sum(map(len, keys)) >= _BATCH_BYTES:
             break
     return _Batch(keys, max(count - len(keys), 1), position)  # only a read of all numbers is the last
