@@ -46,7 +46,7 @@ async def await_aof(
         is_scheduled = info.get("aof_rewrite_scheduled") == "1"
         is_running = info.get("aof_rewrite_in_progress") == "1"
         has_failed = info.get("aof_last_bgrewrite_status") == "err"
-        is_missing = has_failed and info.get("aof_base_size") == info.get("aof_current_size") == "0"
+        is_missing = lacks_aof(info)
         if not (is_new or is_missing or (info.get("aof_enabled") == "1" and (is_scheduled or is_running))):
             return
         if not is_new and _is_routine(info, aof):
@@ -59,6 +59,12 @@ async def await_aof(
             raise NoAofError(f"{node} cannot write its AOF", "Its log says why.")
         say(f"{node} is writing its AOF")
         await trio.sleep(POLL_EVERY_S)
+
+
+def lacks_aof(info: Mapping[str, str]) -> bool:
+    """Whether the first rewrite of a node with this INFO has failed."""
+    has_failed = info.get("aof_last_bgrewrite_status") == "err"
+    return has_failed and info.get("aof_base_size") == info.get("aof_current_size") == "0"
 
 
 def cannot_append(info: Mapping[str, str]) -> bool:

@@ -121,7 +121,7 @@ class PasswordRotator:
 
     async def drop(self) -> None:
         """Removes all passwords but the new one. Raises RevertedError if that locks a client out."""
-        await self._forget_revoked()
+        await self._forget_revoked(on_any_node=False)
         await self._keep_only(self._new, lambda *_: self._new)
 
     async def take_back_drop(self) -> None:
@@ -148,7 +148,7 @@ class PasswordRotator:
         await self._until_unused(self._new, self._old)
         await self._keep_only(self._old, wanted)
 
-    async def _forget_revoked(self) -> bool:
+    async def _forget_revoked(self, *, on_any_node: bool = True) -> bool:
         """Limits the old passwords to those that are not revoked. True if a removed one is needed anyway."""
         found = await self._look()
         held = frozenset(each for _, holding in found.nodes for each in holding.passwords or ()) - self._new
@@ -157,7 +157,7 @@ class PasswordRotator:
             for node, holding in found.holdings.items()
             if self._old.intersection(present := holding.passwords or ())
             for each in self._step.before.get(node, ())
-            if each not in present
+            if on_any_node and each not in present
         }
         kept = (self._old & held) - revoked or self._old & held or held or self._old
         if (login := self._readable(self._old, found)) and not self._readable(kept, found):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -29,13 +28,12 @@ def loaded_aof(local: LocalCluster | None, address: Address) -> Path | None:
     return None
 
 
-def _has_other_copy(local: LocalCluster, info: Mapping[str, str], stopping: set[int]) -> bool:
-    """A primary needs a current replica that keeps running, and a replica a primary that has not crashed."""
-    if info["role"] == "master":
-        pattern = rf",port=(\d+),state=online,offset={info['master_repl_offset']},"
-        return any(int(port) not in stopping for port in re.findall(pattern, " ".join(info.values())))
-    primaries = (node for node in local.servers if str(node.port) == info.get("master_port"))
-    return all(node.running or final_position(local, node) for node in primaries)
+async def _primary_has_writes(local: LocalCluster, info: Mapping[str, str], fleet: Fleet) -> bool:
+    """Whether this INFO is a replica's, and its primary is well or has stopped cleanly."""
+    for node in (each for each in local.servers if str(each.port) == info.get("master_port")):
+        theirs = await info_of(local, node, fleet) if node.running else final_position(local, node)
+        return bool(theirs) and not cannot_append(theirs)
+    return info["role"] != "master"
 
 
 async def await_complete_aofs(
@@ -48,16 +46,17 @@ async def await_complete_aofs(
     """Precedes a stop, since a node cannot exit during its first rewrite, and exits without the writes that
     it has failed to append. Raises CtlError after `timeout_s`.
     """
-    deadline_s, stopping = trio.current_time() + timeout_s, {node.port for node in nodes}
+    deadline_s = trio.current_time() + timeout_s
 
     async def obstacle(node: LocalNode) -> tuple[str, str] | None:
         """A phrase and its remedy."""
         info = await info_of(local, node, fleet)
         if may_be_writing_first(info, loaded_aof(local, local.address(node))):
             return "is still writing its AOF", "Try again with a longer --timeout."
-        if cannot_append(info) and not _has_other_copy(local, info, stopping):
-            remedy = f"Free space on its disk. To give up its latest writes: kill -9 {info['process_id']}"
-            return "cannot write its AOF", remedy
+        if cannot_append(info) and not await _primary_has_writes(local, info, fleet):
+            promote = ", or promote a replica that can write" if int(info.get("connected_slaves", 0)) else ""
+            give_up = f"To give up its latest writes: kill -9 {info['process_id']}"
+            return "cannot write its AOF", f"Free space on its disk{promote}. {give_up}"
         return None
 
     async def one(node: LocalNode) -> None:

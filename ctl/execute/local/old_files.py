@@ -225,7 +225,8 @@ async def require_spare_files(
         if on_event is None:
             continue
         move_kept_copies(cluster, node, on_event)
-        for path in () if await info_of(cluster, node, fleet) else _unloaded_paths(cluster, node):
+        is_known = await info_of(cluster, node, fleet) or final_position(cluster, node)
+        for path in () if is_known else _unloaded_paths(cluster, node):
             on_event(_kept_note(node, keep_copy(path, cluster.directory)))
         if await _is_spare(cluster, node, fleet):
             continue
@@ -241,16 +242,16 @@ async def require_spare_files(
 
 def _unloaded_paths(cluster: LocalCluster, node: LocalNode) -> list[Path]:
     """The data in its directory that are newer than those that it would load. Its AOF may have been turned
-    on at run time, or its `dir` edited. The snapshot beside a loaded AOF adds nothing. Raises CtlError.
+    on or off at run time, or its paths edited. Raises CtlError.
     """
     conf = cluster.conf_path(node)
-    kind, loaded = loaded_path(conf)
-    paths = [conf.parent / path.name for path in data_paths(conf)]
     try:
-        loaded_s = max((file.stat().st_mtime for file in files_in(loaded)), default=0)
+        paths = {conf.parent / path.name for path in data_paths(conf)}
+        paths |= {*conf.parent.glob("*.rdb"), *(each.parent for each in conf.parent.glob("*/*.manifest"))}
+        loaded_s = max((file.stat().st_mtime for file in files_in(loaded_path(conf)[1])), default=0)
         return [
             path
-            for path in paths[1 if kind == "AOF" and loaded_s else 0 :]
+            for path in sorted(paths - {*conf.parent.glob("temp*")})
             if any(file.stat().st_mtime > loaded_s and not _has_no_keys(file) for file in files_in(path))
         ]
     except OSError:  # a broken disk may be the reason for the removal

@@ -34,7 +34,7 @@ def test_an_added_node_follows_edits_of_an_included_file(ctl: Any, create: Creat
         assert send(each, "ACL USERS") == ["default"]
 
 
-@pytest.mark.parametrize("change", ["an AOF at run time", "an edited dir"])
+@pytest.mark.parametrize("change", ["an AOF at run time", "an edited dir", "an edited dbfilename"])
 def test_a_removal_keeps_files_that_the_node_would_not_load(
     ctl: Any, create: Create, tmp_path: Path, change: str
 ) -> None:
@@ -42,9 +42,9 @@ def test_a_removal_keeps_files_that_the_node_would_not_load(
     send(port, "SET a kept", "WAIT 1 0", "SAVE")
     ctl("stop", str(port + 1))
     send(port, "SET b later")
-    if change == "an edited dir":
+    if "edited" in change:
         send(port, "SAVE")
-        append(ctl, port, f"dir {tmp_path}\n")
+        append(ctl, port, f"dir {tmp_path}\n" if change.endswith("dir") else "dbfilename other.rdb\n")
     else:
         send(port, "CONFIG SET appendonly yes")
         wait_until(lambda: [*ctl.directory.glob(f"{port}/appendonlydir/*.base.rdb")])

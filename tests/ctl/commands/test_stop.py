@@ -34,10 +34,11 @@ def failing_aof(port: int, primary: int) -> Iterator[None]:
         resource.prlimit(pid, resource.RLIMIT_FSIZE, limits)
 
 
-def test_a_primary_that_cannot_append_is_stopped_if_its_replica_stays(ctl: Any, create: Create) -> None:
+def test_a_primary_that_cannot_append_must_hand_over_first(ctl: Any, create: Create) -> None:
     port = create(2, 1, *ONLY_AOF)
     with failing_aof(port, port):
-        assert "cannot write its AOF" in ctl("stop", "--timeout=0.1", status=1)
+        assert "promote a replica" in ctl("stop", str(port), "--timeout=0.1", status=1)
+        ctl("failover", str(port + 1))
         ctl("stop", str(port))
     assert send(port + 1, "DBSIZE") == 2
 
