@@ -67,3 +67,19 @@ def test_an_upgrade_leaves_a_shared_folder_of_aofs(ctl: Any, create: Create, tmp
     ctl("start")
     ctl("upgrade", "--server", "shoal", "--yes", status=1)
     assert len([*tmp_path.glob("appendonlydir/[0-9]*.manifest")]) == 2
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_a_default_value_overrides_an_included_one(
+    ctl: Any, create: Create, tmp_path: Path, server: str
+) -> None:
+    (common := tmp_path / "common.conf").write_text("maxmemory 20mb\nnotify-keyspace-events Ex\n")
+    server = server if server == "shoal" else program(server)
+    port = create(1, 0, f"--server={server}", f"--node-option=include={common}")
+    ctl("set-config", "maxmemory", "0", "notify-keyspace-events", "", "--yes")
+    ctl("stop")
+    ctl("start")
+    assert [send(port, f"CONFIG GET {name}")[1] for name in ("maxmemory", "notify-keyspace-events")] == [
+        "0",
+        "",
+    ]
