@@ -54,6 +54,12 @@ def fill(client: redis.Redis, share: float) -> None:
         write(client, 0.005)
 
 
+def measure(client: redis.Redis) -> None:
+    """Until a new limit or the cron measures Python's small objects, INFO shows room that they have taken."""
+    for limit in (LIMIT + 1, LIMIT):
+        client.config_set("maxmemory", limit)
+
+
 def add_shrunken(client: redis.Redis, kind: str) -> None:
     while counted(client) < 0.4:
         client.eval("local c, k = redis.call, KEYS[1] " + SHRUNKEN[kind], 1, next(NAMES))
@@ -176,6 +182,7 @@ def test_the_originals_backlog_and_connections_hide_no_surplus() -> None:
         add_packed(client)
         follow(replica, node)
         use()
+        measure(client)
         fill(client, 0.95)
         for _ in range(2):
             client.save()
@@ -204,6 +211,7 @@ def test_the_state_of_the_originals_clients_hides_no_surplus(state: str) -> None
         add_packed(client)
         with connect(node) as other:
             leave_state(other, state)
+            measure(client)
             fill(client, 0.95)
             client.save()
             node.restart()
@@ -225,6 +233,7 @@ def test_the_clients_of_a_proxy_port_hide_no_surplus(save_points: str) -> None:
 
         add_packed(client)
         use()
+        measure(client)
         fill(client, 0.95)
         client.save()
         node.restart()
@@ -251,7 +260,7 @@ def test_the_stems_of_an_index_are_no_surplus() -> None:
         node.call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
         for key in range(200):
             client.hset(next(NAMES), "t", " ".join(f"w{key}x{at}walking" for at in range(100)))
-        client.config_set("maxmemory", LIMIT)  # measures the stems
+        measure(client)
         fill(client, 0.95)
         client.save()
         node.restart()
