@@ -242,13 +242,16 @@ async def require_spare_files(
 
 def _unloaded_paths(cluster: LocalCluster, node: LocalNode) -> list[Path]:
     """The data in its directory that are newer than those that it would load. Its AOF may have been turned
-    on or off at run time, or its paths edited. Raises CtlError.
+    on at run time, or its paths edited. A snapshot beside a loaded AOF is left out. Raises CtlError.
     """
     conf = cluster.conf_path(node)
     try:
         paths = {conf.parent / path.name for path in data_paths(conf)}
         paths |= {*conf.parent.glob("*.rdb"), *(each.parent for each in conf.parent.glob("*/*.manifest"))}
-        loaded_s = max((file.stat().st_mtime for file in files_in(loaded_path(conf)[1])), default=0)
+        kind, loaded = loaded_path(conf)
+        loaded_s = max((file.stat().st_mtime for file in files_in(loaded)), default=0)
+        if kind == "AOF" and loaded_s:
+            paths -= {*conf.parent.glob("*.rdb")}
         return [
             path
             for path in sorted(paths - {*conf.parent.glob("temp*")})
