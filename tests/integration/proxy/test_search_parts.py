@@ -145,7 +145,8 @@ def test_a_slow_query_delays_nobody_else_and_times_out(start_cluster, start_sing
 
 
 def test_a_failover_during_searches_of_a_vector_set_is_no_internal_error(start_cluster):
-    cluster = start_cluster(*PATIENT, "--cluster-manual-failover-timeout", "60000")
+    no_election = "--cluster-node-timeout", "120000"  # the script is slow under the sanitizers
+    cluster = start_cluster(*PATIENT, *no_election, "--cluster-manual-failover-timeout", "60000")
     client, primary, replica = cluster.connect(1), cluster.admins[1], cluster.admins[3]
     adding = "for n = 1, 3000 do redis.call('VADD', KEYS[1], 'VALUES', 2, n, 1, n, 'SETATTR', ARGV[1]) end"
     client.ask("EVAL", adding, 1, "{c}v", '{"n":1}')
