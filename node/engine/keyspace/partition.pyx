@@ -238,6 +238,11 @@ cdef class Table:
                 found.append(PyBytes_FromStringAndSize(key_of(record), key_bytes(record)))
         return found
 
+    def bucket(self, position):
+        """The keys whose hash shares the low bits of `position`, and the number of those bits."""
+        cdef size_t index = position & ((1 << self.data.depth) - 1)
+        return self._keys_in(index), self.data.directory[index].depth
+
     def buckets(self):
         """The items of each bucket, with the same restrictions as `__iter__`."""
         cdef Py_ssize_t index = 0, count = self.data.count
