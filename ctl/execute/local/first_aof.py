@@ -60,9 +60,9 @@ async def await_complete_aofs(
         return None
 
     async def one(node: LocalNode) -> None:
-        if not await obstacle(node):
+        if not (found := await obstacle(node)):
             return
-        say(f"{local.address(node)} is writing its AOF")
+        say(f"{local.address(node)} {found[0]}")
         while found := await obstacle(node):
             if trio.current_time() > deadline_s:
                 phrase, remedy = found

@@ -37,7 +37,9 @@ def failing_aof(port: int, primary: int) -> Iterator[None]:
 def test_a_primary_that_cannot_append_must_hand_over_first(ctl: Any, create: Create) -> None:
     port = create(2, 1, *ONLY_AOF)
     with failing_aof(port, port):
-        assert "promote a replica" in ctl("stop", str(port), "--timeout=0.1", status=1)
+        said = ctl("stop", str(port), "--timeout=0.1", status=1)
+        assert "promote a replica" in said
+        assert "writing its AOF" not in said
         ctl("failover", str(port + 1))
         ctl("stop", str(port))
     assert send(port + 1, "DBSIZE") == 2
