@@ -62,9 +62,10 @@ async def await_aof(
 
 
 def lacks_aof(info: Mapping[str, str]) -> bool:
-    """Whether the first rewrite of a node with this INFO has failed."""
-    has_failed = info.get("aof_last_bgrewrite_status") == "err"
-    return has_failed and info.get("aof_base_size") == info.get("aof_current_size") == "0"
+    """Whether the first rewrite of a node with this INFO may have failed."""
+    has_failed = info.get("aof_enabled") == "1" and info.get("aof_last_bgrewrite_status") == "err"
+    is_retried = "1" in (info.get("aof_rewrite_scheduled"), info.get("aof_rewrite_in_progress"))
+    return has_failed and (is_retried or info.get("aof_base_size") == info.get("aof_current_size") == "0")
 
 
 def cannot_append(info: Mapping[str, str]) -> bool:

@@ -472,12 +472,18 @@ def test_a_plan_warns_of_a_limit_below_the_data(ctl: Any, create: Create) -> Non
         assert "!" not in ctl("set-config", "maxmemory", limit, "--dry-run")
 
 
-def test_no_setting_saves_appendonly_while_the_aof_is_missing(ctl: Any, create: Create) -> None:
+@pytest.mark.parametrize("is_written", [False, True])
+def test_no_setting_saves_appendonly_while_the_aof_is_missing(
+    ctl: Any, create: Create, is_written: bool
+) -> None:
     port = create(1, 0, "--server", program("redis-server"))
     [node] = ctl.cluster.nodes
     resource.prlimit(node.process.pid, resource.RLIMIT_CORE, (0, 0))
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (200_000, 200_000))
-    send(port, f"SET large {secrets.token_hex(500_000)}", "CONFIG SET appendonly yes")
+    send(port, f"SET large {secrets.token_hex(500_000)}")
+    with Redis("127.0.0.1", port) as client:  # a write during the rewrite gives the missing AOF a size
+        both = client.pipeline(transaction=False).config_set("appendonly", "yes")
+        (both.set("during", "rewrite") if is_written else both).execute()
     for setting in (("appendonly", "yes"), ("timeout", "77")):
         assert "cannot write its AOF" in ctl("set-config", *setting, "--yes", status=1)
     assert "appendonly yes" not in ctl.cluster.conf_path(node).read_text()
