@@ -10,6 +10,7 @@ from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, json_option, local_cluster, run
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
+from ctl.execute.full_disks import require_surviving_others
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.first_aof import await_complete_aofs
@@ -44,6 +45,7 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
 def stop_nodes(cluster: LocalCluster, names: tuple[str, ...], timeout: float, *, as_json: bool) -> None:
     """Stops the named nodes, or all. Raises CtlError if a node does not exit, or has not saved its data."""
     run(lambda: _await_aofs(cluster, names, timeout, quiet=as_json))
+    run(lambda: require_surviving_others(cluster, [node for node in cluster.select(names) if node.running]))
     cluster = local.mark_stopped(cluster, names)
     running = [node for node in cluster.select(names) if node.running]
     notes, left, unsaved = run(lambda: _keep_and_stop(cluster, running, timeout))

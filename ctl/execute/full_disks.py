@@ -6,10 +6,14 @@ Shoal holds space back for that file. It is not asked, since older versions woul
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Container, Iterable
+from contextlib import suppress
 
+from ctl.errors import UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
+from ctl.execute.gather import gather_only
+from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own
 from ctl.plan.change import Attach, Configure, Failover, Join, Leave, Move, Restart, Step
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import PlanError
@@ -17,6 +21,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed
 from node.resp.client import ReplyError
 
+PATIENCE_S = 1.0
 _BEHAVIOR = b"cluster-config-save-behavior"
 _GOSSIPED = re.compile(r"^cluster-announce-|-no-failover$|^availability-zone$")  # and so in nodes.conf
 
@@ -30,16 +35,23 @@ def changes_topology(steps: Iterable[Step]) -> bool:
 
 
 async def require_surviving_copies(
-    fleet: Fleet, snapshot: ClusterSnapshot, steps: Iterable[Step] = ()
+    fleet: Fleet, snapshot: ClusterSnapshot, steps: Iterable[Step] = (), *, stopped: Container[int] = ()
 ) -> None:
-    """Raises PlanError if such a change would end every running node that keeps some shard's keys."""
+    """Raises PlanError if such a change would end every running node that keeps some shard's keys.
+
+    The nodes at the `stopped` ports get to save first.
+    """
     primaries = () if snapshot.has_sentinels else snapshot.slot_owners
     leaving = {step.node for step in steps if isinstance(step, Leave | Attach)}
     shards = (
         _with_keys([primary, *(m for m in snapshot.replicas_of(primary.node_id) if m.node_id not in leaving)])
         for primary in primaries
     )
-    others = {copies[0]: copies[1:] for copies in shards if copies}
+    others = {
+        copies[0]: copies[1:]
+        for copies in shards
+        if any(m.view and m.view.address.port not in stopped for m in copies)
+    }
     for first in await _unable_to_save(fleet, others):
         if await _unable_to_save(fleet, others[first]) == others[first]:
             names = listed(member.name for member in (first, *others[first]))
@@ -47,6 +59,16 @@ async def require_surviving_copies(
                 f"{names} cannot write nodes.conf, and would exit without saving",
                 "Free some disk space there, until CLUSTER SAVECONFIG succeeds.",
             )
+
+
+async def require_surviving_others(local: LocalCluster, nodes: Collection[LocalNode]) -> None:
+    """Precedes the start or stop of `nodes`, which the other nodes record. Raises PlanError."""
+    others = [node for node in local.running if node not in nodes and not is_own(local.server_of(node))]
+    if nodes and others and not local.watched:
+        with suppress(UnreachableError):
+            async with Fleet(local.credentials) as fleet:
+                snapshot = await gather_only(fleet, local.seeds(local.running), patience_s=PATIENCE_S)
+                await require_surviving_copies(fleet, snapshot, stopped={node.port for node in nodes})
 
 
 def _with_keys(members: Iterable[Member]) -> list[Member]:

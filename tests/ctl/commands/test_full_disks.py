@@ -55,3 +55,19 @@ def test_a_repair_waits_too(ctl: Any, create: Create, tmp_path: Path) -> None:
     prevent_new_files(port, tmp_path / "gone")
     assert "cannot write nodes.conf" in ctl("fix", "--patience=0", "--yes", status=1)
     assert send(port, f"CONFIG SET dir {folder}", "DBSIZE") == 1
+
+
+def test_no_stop_or_start_ends_the_other_nodes(ctl: Any, create: Create, tmp_path: Path) -> None:
+    server = program("redis-8/redis-server")
+    port = create(3, 0, "--server", server, "--node-option=enable-protected-configs=yes")
+    [holder] = [each for each in range(port, port + 3) if send(each, "DBSIZE")]
+    other, folder = port + (holder == port), send(holder, "CONFIG GET dir")[1]
+    prevent_new_files(holder, tmp_path / "gone")
+    assert "cannot write nodes.conf" in ctl("stop", str(other), status=1)
+    assert len(ctl.cluster.running) == 3
+    send(holder, f"CONFIG SET dir {folder}")
+    ctl("stop", str(other))
+    prevent_new_files(holder, tmp_path / "gone")
+    assert "cannot write nodes.conf" in ctl("start", status=1)
+    assert send(holder, f"CONFIG SET dir {folder}", "DBSIZE") == 1
+    ctl("start")
