@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from functools import partial
 
 import trio
 
+from ctl.execute.call import call_each
 from ctl.execute.dump_batches import plan_dumps
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.flushes import read_info
@@ -18,12 +20,14 @@ from ctl.plan.read_room import (
     notification_risks,
     read_risks,
     require_no_risks,
+    room_bytes,
 )
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import databases_to_scan
 from node.resp.client import LinkError, ReplyError
 
 MEASURE_S = 5.0
+_LOWER_LIMIT = "For the latter, set the hard pubsub limit in client-output-buffer-limit below that room."
 
 
 async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Address]) -> list[str]:
@@ -34,10 +38,10 @@ async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Add
         info = await read_info(fleet, node)
         if not order.scans:
             risks.extend(_accepted(order, info, backlog_risks(node, info)))
-        elif order.follows:
-            risks.extend(notification_risks(node, info))
         if order.mode != "copy" and may_lack_room(node, info):
             risks.extend(await _value_risks(fleet, order, node, info))
+        if order.scans and order.follows:
+            risks.extend(await _subscription_risks(fleet, order, node, info))
 
     await concurrently(partial(one, node) for node in nodes)
     return sorted(risks)
@@ -46,6 +50,22 @@ async def eviction_risks(fleet: Fleet, order: ImportOptions, nodes: Iterable[Add
 def _accepted(order: ImportOptions, info: Mapping[str, str], risks: list[str]) -> list[str]:
     if not order.into.ignore_maxmemory:
         require_no_risks(info, risks, HOW_TO_IGNORE)
+    return risks
+
+
+async def _subscription_risks(
+    fleet: Fleet, order: ImportOptions, node: Address, info: Mapping[str, str]
+) -> list[str]:
+    """The node drops a subscriber at its output limit, so a limit within the room removes the risk."""
+    if not (risks := notification_risks(node, info)):
+        return []
+    [answer] = await call_each(fleet, [node], ("CONFIG", "GET", "client-output-buffer-limit"))
+    match answer.reply:
+        case [_, bytes(limits)] if hard := re.search(rb"pubsub (\d+)", limits):
+            if 0 < int(hard[1]) < (room_bytes(node, info) or 0):
+                return []
+    if not order.into.ignore_maxmemory:
+        require_no_risks(info, risks, f"{_LOWER_LIMIT} {HOW_TO_IGNORE}")
     return risks
 
 

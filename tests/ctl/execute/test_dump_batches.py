@@ -17,6 +17,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.replication_link import open_link
 from ctl.execute.slots.eviction_watch import EvictionWatch
 from ctl.execute.slots.slot_move import KeyConflictError, KeyMover, MoveRoute
+from ctl.importing.execute.live import SyncSession
 from ctl.snapshot import Address
 from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.oversized import Pieces, read_pieces
@@ -121,7 +122,7 @@ def test_a_live_import_dumps_no_new_value_above_the_room(
 ) -> None:
     port = ctl.cluster.nodes[0].port
     send(port, "CONFIG SET maxmemory 2gb maxmemory-policy allkeys-lru")
-    send(full.port, "CONFIG SET rdbcompression no")
+    full.call("CONFIG", "SET", "rdbcompression", "no", "client-output-buffer-limit", "pubsub 1mb 0 0")
 
     def write() -> None:
         wait_until(lambda: send(port, "DBSIZE") >= 100)
@@ -396,6 +397,30 @@ def test_plans_warn_of_buffers(ctl: Any, run: Callable[..., str], full: Server, 
     assert "unread notifications" in run("import", "--scan", "--live", "--dry-run")
     assert "repl-backlog-size" in ctl("backup", str(tmp_path / "b"), "--addr", full.address, "--dry-run")
     assert "repl-backlog-size" in run("import", "--dry-run")
+
+
+def test_notifications_above_the_room_are_refused(run: Callable[..., str], full: Server) -> None:
+    for option in ("--dry-run", "--yes"):
+        assert "unread notifications" in run("import", "--scan", "--cutover", option, status=1)
+    assert "unread notifications" in run("import", "--scan", "--live", "--dry-run", "--ignore-maxmemory")
+    full.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0")
+    assert "evict" not in run("import", "--scan", "--cutover", "--yes")
+
+
+def test_evictions_for_notifications_fail_an_import(
+    run: Callable[..., str], full: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cut_over = SyncSession.cut_over
+
+    async def after_a_stall(session: SyncSession) -> None:
+        while not send(full.port, "INFO")["evicted_keys"]:
+            full.call("SET", "long" * 10_000, 1)
+        await cut_over(session)
+
+    monkeypatch.setattr(SyncSession, "cut_over", after_a_stall)
+    assert "evicted meanwhile" in run(
+        "import", "--scan", "--cutover", "--yes", "--ignore-maxmemory", status=1
+    )
 
 
 def test_a_backlog_above_the_room_is_refused(
