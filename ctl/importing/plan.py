@@ -25,6 +25,9 @@ from gossip.slots import SlotSet
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
 Leftovers = Literal["keep", "remove"]
 RESUME = "To resume, run the import again with --replace."
+DECIDE_OWNER = (
+    "If its clients use such names, check those keys: --replace overwrites any that the source has."
+)
 DECIDE = (
     "The imported keys stay. --replace overwrites those that the source has. For the others, add "
     "--leftovers keep if the source has lost them, or --leftovers remove if they were deleted on purpose."

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import takewhile
 
 import hiredis
@@ -30,7 +31,9 @@ from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, RestoreResult
 from ctl.backup.plan.stream import Argv, CommandInfo, title_of
 from ctl.errors import CtlError
 from ctl.execute.lock import is_ctl_key
+from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.discarded import RecentWrites
+from ctl.importing.execute.growth import GROWING, outgrowing
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.ownership import OwnershipGuard
 from ctl.importing.execute.target import LiveTarget, ResyncError, SourceLostDataError
@@ -125,8 +128,10 @@ class StreamApplier:
         shift_ms: int,
         owned: OwnedKeyFilter | None,
         source_info: Callable[[], Awaitable[Mapping[str, str]]],
+        ask_source: Callable[[int, Sequence[Command]], Awaitable[list[Reply]]],
     ) -> None:
         self._source_info = source_info
+        self._ask_source = ask_source
         self._shift_ms = shift_ms
         self._owned = owned
         self.recent = RecentWrites()
@@ -139,6 +144,7 @@ class StreamApplier:
         self._not_repeated = rules.NOT_REPEATABLE | (set() if into.target.keeps_expired else rules.RENEWING)
         self._needing_room = rules.OF_ANY_SIZE if into.target.prevents_evictions else frozenset()
         self._has_ample_room = False  # otherwise their results are copied, which measures them
+        self._checks_growth = False
         self._plain = {name for name, info in into.table.items() if info.has_one_key}
         self._plain -= {name for name in self._plain if rules.is_special(name)} | self._not_repeated
         self._plain -= {b"zremrangebylex", *self._needing_room}
@@ -168,8 +174,10 @@ class StreamApplier:
         names = [argv[0].lower() for argv in commands]
         self._target.has_used_defaults |= any(name.startswith(_WITH_DEFAULTS) for name in set(names))
         self._target.has_transactions |= not {b"multi", *_SCRIPTS}.isdisjoint(names)
-        if not self._needing_room.isdisjoint(names):
+        may_grow = self._target.prevents_evictions and not GROWING.isdisjoint(names)
+        if may_grow or not self._needing_room.isdisjoint(names):
             self._has_ample_room = await self._target.has_room_for_all(await self._source_info())
+        self._checks_growth = may_grow and not self._has_ample_room
         plain = self._plain
         unknown = [at for at, name in enumerate(names) if name not in plain and not rules.is_special(name)]
         keys = dict(zip(unknown, await self._find_keys([commands[at] for at in unknown]), strict=True))
@@ -348,10 +356,11 @@ class StreamApplier:
         written = {*batch.first.keys, *batch.derived}
         goal, journal = database.goal, self._into.journal
         self.recent.add(goal, written)
-        skipped: set[bytes] = set()
-        if own := await self._target.existing(goal, (written | batch.used) - journal.keys[goal]):
-            database.own_keys |= own
-            skipped = own if own.isdisjoint(batch.used) else own | batch.used  # which may depend on those
+        own = await self._target.existing(goal, (written | batch.used) - journal.keys[goal])
+        database.own_keys |= own
+        if skipped := own | await self._outgrowing(goal, batch):
+            if not skipped.isdisjoint(batch.used):
+                skipped |= batch.used  # which may depend on those
             batch.first.skip(skipped)
             batch.second.skip(skipped)
             database.stale |= written & skipped
@@ -360,6 +369,12 @@ class StreamApplier:
             if isinstance(element := replies[pop], bytes):  # without one the push fails
                 batch.second.commands[push] += (element,)
         await self._send(database, batch.second, skipped, set(), set())
+
+    async def _outgrowing(self, goal: int, batch: CommandBatch) -> set[bytes]:
+        if not self._checks_growth:
+            return set()
+        ask = partial(self._ask_source, self._selection.source_db(goal) or 0)
+        return await outgrowing(self._target, goal, ask, [*batch.first.commands, *batch.second.commands])
 
     async def _send(
         self,
@@ -381,9 +396,8 @@ class StreamApplier:
         pairs = zip(queue.keys, queue.commands, strict=True)
         deletable = derived | {key for key, argv in pairs if argv[0].lower() not in _LEAVING_KEY}
         guard = OwnershipGuard(
-            self._target, journal, goal, absent, deletable - skipped, used, self._into.replaces_own
+            self._target, journal, goal, written, absent, deletable - skipped, used, self._into.replaces_own
         )
-        journal.record_keys(goal, written)
         if self._target.keeps_expired:
             replies = await guard.run(queue.keys, queue.commands)
         else:
@@ -396,7 +410,7 @@ class StreamApplier:
             if error.code in _FATAL_ERRORS:
                 name = title_of(queue.commands[at][0])
                 raise CtlError(f"the cluster refused {name} of {key[:60]!r}: {error.text}")
-            database.stale.update([key], derived)
+            database.stale.update([key], derived if key in used else ())
         for at in queue.score_checks:
             match replies[at : at + 2]:
                 case [[_, lowest], [_, highest]] if lowest != highest:

@@ -14,6 +14,7 @@ from itertools import compress
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.importing.execute.journal import ImportJournal, Removal
+from ctl.importing.execute.ownership import doubt_about
 from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
 from ctl.importing.plan import DECIDE, hidden_flush, moved_slots
@@ -33,7 +34,24 @@ _SUBJECTS = {
 
 
 async def check_leftovers(order: ImportOptions, source: LiveSource, journal: ImportJournal) -> None:
-    """Raises CtlError if there are leftovers, and a sign that the source has lost them."""
+    """Raises CtlError if there are leftovers, and a sign that the source has lost them or never had them."""
+    await _check_losses(order, source, journal)
+    if not (doubtful := journal.doubtful(journal.keys)):
+        return
+    async with Fleet(order.credentials) as theirs, Fleet(order.into.credentials) as ours:
+        reader = await open_source(theirs, source.origin.nodes[0], order.timeout_s)
+        cluster = await open_cluster(ours, order.into.seeds, order.timeout_s)
+        for goal, keys in doubtful.items():
+            keys &= await _existing(cluster, goal, keys)
+            keys -= await _existing(reader, order.selection.source_db(goal) or 0, keys)
+    if any(doubtful.values()):
+        raise CtlError(
+            f"{doubt_about(doubtful)}, and which the source lacks",
+            "If its clients use such names, add --leftovers keep. Otherwise add --leftovers remove.",
+        )
+
+
+async def _check_losses(order: ImportOptions, source: LiveSource, journal: ImportJournal) -> None:
     doubt = (
         "there has been a cut-over" if journal.is_finished else await source.doubt_since(journal.histories())
     )

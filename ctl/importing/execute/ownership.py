@@ -5,25 +5,31 @@ such a slot run in a transaction. It begins by reading the keys that should be a
 those that may be gone. A transaction has no conditions, so a client's value can only be put back afterwards.
 
 A key whose only command is SET or DEL needs no transaction: SET has NX, and the result of DEL is known.
-If the cluster refuses transactions, other new keys are copied from the source, as after any failed command.
+Other new keys are copied from the source, as after any failed command, if the cluster refuses transactions.
+The same goes without import mode: most are copied then anyway, and a node could evict for the DUMP.
+
+Only the replies show whose a new key is. Until they arrive, the journal has a *claim* on its name. The keys
+of a claim that is never settled are *doubtful*, and the operator decides about them.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import islice
+
+import trio
 
 from ctl.errors import CtlError
 from ctl.execute.slots.slot_move import Command
 from ctl.importing.execute.journal import ImportJournal
-from ctl.importing.execute.target import NOT_RUN, LiveTarget, may_have_written
+from ctl.importing.execute.target import NOT_RUN, LiveTarget, is_unanswered, may_have_written, with_grace
 from ctl.text import listed, name_of
 from node.resp.client import Reply, ReplyError
 
-_WITHHELD = ReplyError("EXECABORT The cluster refuses transactions.")
+_WITHHELD = ReplyError("EXECABORT The key is copied instead.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +42,7 @@ class OwnershipGuard:
     target: LiveTarget
     journal: ImportJournal
     db: int
+    written: set[bytes]
     absent: set[bytes]
     deletable: set[bytes]
     shared: set[bytes]  # the keys of commands that have several
@@ -43,7 +50,7 @@ class OwnershipGuard:
     found: set[bytes] = field(default_factory=set)
 
     async def run(self, keys: Sequence[bytes], commands: Sequence[tuple[bytes, ...]]) -> list[Reply]:
-        """Sends each command to its key's owner, and has the journal forget the keys that are gone.
+        """Sends each command to its key's owner, and records in the journal which keys are imported.
 
         Raises CtlError, also if a command has written a client's key that may not be replaced.
         """
@@ -53,12 +60,19 @@ class OwnershipGuard:
         commands = [*commands]
         for at in created.values():
             commands[at] += (b"NX",)
-        reads = [(name, key) for name in (b"DUMP", b"PTTL") for key in absent]
+        withheld = self._withheld(absent)
+        absent, deletable = ([key for key in some if key not in withheld] for some in (absent, deletable))
+        reading = b"EXISTS" if self.replaces_own else b"DUMP"
+        reads = [(name, key) for name in (reading, b"PTTL") for key in absent]
+        new = (self.written & self.absent) - withheld
+        may_delete = not self.deletable.isdisjoint(absent)
+        claim = self.journal.claim(db, set() if self.replaces_own else new, may_delete=may_delete)
+        self.journal.record_keys(db, new)
         async with self._in_transactions(
             [slot_of(db, key) for key in (*absent, *absent, *keys, *deletable)],
             [*reads, *commands, *((b"EXISTS", key) for key in deletable)],
             {slot_of(db, key) for key in (*absent, *deletable)},
-            {slot_of(db, key) for key in absent} if self._needs_copies else set(),
+            {at for at, key in enumerate(keys, len(reads)) if key in withheld} if withheld else set(),
         ) as replies:
             end = len(reads) + len(commands)
             gone = [key for key, found in zip(deletable, replies[end:], strict=True) if found == 0]
@@ -66,31 +80,36 @@ class OwnershipGuard:
             gone += [key for key, at in deleted.items() if isinstance(results[at], int)]
             gone += [key for key, at in created.items() if not may_have_written(results[at])]
             self.found.update(key for key, at in created.items() if results[at] is None)
+            unanswered = [key for key, at in created.items() if is_unanswered(results[at])]
             taken: dict[bytes, Command] = {}
-            for key, payload, ttl_ms in zip(absent, replies, replies[len(absent) :], strict=False):
-                if isinstance(payload, bytes) and isinstance(ttl_ms, int):
+            for key, value, ttl_ms in zip(absent, replies, replies[len(absent) :], strict=False):
+                if isinstance(value, bytes | int) and value and isinstance(ttl_ms, int):
                     self.found.add(key)
-                    if key in self.journal.keys[db]:  # else it was only read
-                        taken[key] = (
-                            "RESTORE",
-                            key,
-                            0 if ttl_ms == -1 else max(ttl_ms, 1),
-                            payload,
-                            "REPLACE",
-                        )
-                elif isinstance(payload, ReplyError) and payload.code in ("EXECABORT", *NOT_RUN):
+                    if key in new:  # else it was only read
+                        taken[key] = ("RESTORE", key, 0 if ttl_ms == -1 else max(ttl_ms, 1), value, "REPLACE")
+                elif is_unanswered(value):
+                    unanswered.append(key)
+                elif isinstance(value, ReplyError) and value.code in ("EXECABORT", *NOT_RUN):
                     gone.append(key)
-            self.journal.forget_keys(db, gone)
             if self.replaces_own:
                 self.target.count_replaced(taken)
             elif taken:
-                self.journal.forget_keys(db, taken)
-                raise await self._put_back(taken)
+                self.target.collision = await self._put_back(taken)
+                gone += taken
+            self.journal.forget_keys(db, gone)
+            self.journal.settle(claim, unanswered)
+            if self.target.collision:
+                raise self.target.collision
         return results
 
-    @property
-    def _needs_copies(self) -> bool:
-        return self.target.copies_new_keys and not self.replaces_own
+    def _withheld(self, absent: list[bytes]) -> set[bytes]:
+        """The keys whose commands must not run."""
+        if self.replaces_own or not self.target.copies_new_keys:
+            return set()
+        if not self.target.keeps_expired:  # each command has one key
+            return set(absent)
+        slots = {self.target.slot_of(self.db, key) for key in self.shared.intersection(absent)}
+        return {*absent, *(key for key in self.shared if self.target.slot_of(self.db, key) in slots)}
 
     def _lone_commands(
         self, keys: Sequence[bytes], commands: Sequence[tuple[bytes, ...]]
@@ -116,17 +135,18 @@ class OwnershipGuard:
     ) -> AsyncIterator[list[Reply]]:
         """One for each `guarded` slot. If it is discarded, all its commands get the reply to EXEC.
 
-        Those of the `withheld` slots count as discarded. Raises as `LiveTarget.running`.
+        Those at the `withheld` positions count as discarded. Raises as `LiveTarget.running`.
         """
-        if not guarded:
+        if not (guarded or withheld):
             async with self.target.running(self.db, slots, commands) as answers:
                 yield answers
             return
         plain: list[int] = []
         groups: dict[int, list[int]] = defaultdict(list)
         for at, slot in enumerate(slots):
-            (groups[slot] if slot in guarded else plain).append(at)
-        replies: dict[int, Reply] = {at: _WITHHELD for slot in withheld for at in groups.pop(slot)}
+            if at not in withheld:
+                (groups[slot] if slot in guarded else plain).append(at)
+        replies: dict[int, Reply] = dict.fromkeys(withheld, _WITHHELD)
         routing, sent = [slots[at] for at in plain], [commands[at] for at in plain]
         for slot, group in groups.items():
             routing += [slot] * (len(group) + 2)
@@ -144,16 +164,28 @@ class OwnershipGuard:
     async def _put_back(self, taken: dict[bytes, Command]) -> CtlError:
         """The error ends the import even if the connection is lost, since a new sync would hide it."""
         slots = [self.target.slot_of(self.db, key) for key in taken]
-        try:
+        is_back = False
+
+        async def restore() -> None:
+            nonlocal is_back
             is_back = all(each == b"OK" for each in await self.target.run(self.db, slots, [*taken.values()]))
-        except CtlError:
-            is_back = False
+
+        with suppress(CtlError, trio.Cancelled):  # the error takes the place of both
+            await with_grace(restore)
         fate = "was put back, without any later writes" if is_back else "may be lost"
         names = listed(repr(name_of(key)) for key in sorted(taken))
         return CtlError(
             f"a client of the cluster has created {names} at the same time as the import; its data {fate}",
             "Stop the clients that use the source's names, or --exclude those names. Then import again.",
         )
+
+
+def doubt_about(keys: Mapping[int, set[bytes]]) -> str:
+    """Describes the journal's doubtful keys."""
+    names = listed(repr(name_of(key)) for db in sorted(keys) for key in sorted(keys[db]))
+    return (
+        f"the import was interrupted while it wrote {names}, which a client of the cluster may have created"
+    )
 
 
 def _is_plain_set(argv: tuple[bytes, ...]) -> bool:

@@ -12,8 +12,17 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from itertools import compress
 
@@ -32,7 +41,7 @@ from ctl.execute.gather import refused
 from ctl.execute.large_requests import pipeline_of_any_size
 from ctl.execute.lock import is_ctl_key
 from ctl.execute.rdb import Entry
-from ctl.execute.redirects import REDIRECTS, RetryPolicy, route
+from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
 from ctl.execute.scan import Scan
 from ctl.execute.slots.eviction_watch import GROWTH
@@ -53,6 +62,10 @@ NOT_RUN = (*REDIRECTS, "READONLY", *PASSING_ERRORS)
 CHANGING = (*NOT_RUN, "UNCONFIRMED")
 """The errors of a cluster that is resharding or failing over."""
 SCAN_KEYS = 5000
+GRACE_S = 3.0
+"""How long an interrupted import waits for the replies that say which keys it has written."""
+_UNSENT = ReplyError("TRYAGAIN The command was not sent.")
+_UNANSWERED = ReplyError("UNCONFIRMED The reply is missing.")
 _IMPORTING_CLIENT = re.compile(rb"^id=(\d+) .* name=%b " % CLIENT_NAME.encode(), re.MULTILINE)
 
 
@@ -93,7 +106,8 @@ class LiveTarget(SlotRouter):
         )
         self.has_used_defaults = False  # of filters or time series, in a repeated command
         self.has_transactions = False  # or scripts, whose writes are replicated as one
-        self.copies_new_keys = False  # since only the source allows transactions
+        self.copies_new_keys = False  # instead of repeating their commands in a transaction
+        self.collision: CtlError | None = None  # with a client's key; no other error may hide it
         self.needs_comparison = False  # its keys may differ although all commands were applied
         self.flushed_node: Address | None = None  # since the last comparison began; in an unknown database
         self.with_field_ttls: set[tuple[int, bytes]] = set()
@@ -156,6 +170,10 @@ class LiveTarget(SlotRouter):
         size_bytes = max(
             GROWTH * int(source_info["used_memory"]), int(source_info.get("used_memory_peak", 0))
         )
+        return await self.has_room_for(size_bytes)
+
+    async def has_room_for(self, size_bytes: int) -> bool:
+        """Whether no primary would evict for that much more."""
         for answer in await call_each(self.fleet, self.primaries, ("INFO",)):
             if not isinstance(answer.reply, bytes):
                 return False
@@ -230,19 +248,21 @@ class LiveTarget(SlotRouter):
 
     async def pipeline(self, node: Address, db: int, commands: Sequence[Command]) -> list[Reply]:
         """Sends commands to one node. Raises CtlError, ReplyError."""
-        replies = await self._exchange(node, db, commands)
+        replies = await self._exchange(node, await self._client_for(node, db, commands), commands)
         _require_stable(node, replies)
         return replies
 
-    async def _exchange(self, node: Address, db: int, commands: Sequence[Command]) -> list[Reply]:
+    async def _client_for(self, node: Address, db: int, commands: Sequence[Command]) -> Client:
+        """Raises CtlError if they may not be sent."""
         await self._hold_lock()
         if self._watch is not None:
             await self._watch.check(node, commands, db)
-        try:
-            client = await self._client(node, db)
+        with _resync_if_lost(node):
+            return await self._client(node, db)
+
+    async def _exchange(self, node: Address, client: Client, commands: Sequence[Command]) -> list[Reply]:
+        with _resync_if_lost(node):
             return await pipeline_of_any_size(client, commands, CALL_TIMEOUT_S)
-        except LinkError as error:
-            raise ResyncError(f"lost the connection to {node}: {error.reason}") from error
 
     async def run(self, db: int, slots: Sequence[int], commands: Sequence[Command]) -> list[Reply]:
         """Sends each command to its slot's owner, and returns the replies in order."""
@@ -253,17 +273,34 @@ class LiveTarget(SlotRouter):
     async def running(
         self, db: int, slots: Sequence[int], commands: Sequence[Command]
     ) -> AsyncIterator[list[Reply]]:
-        """As `run`, but a redirection raises only after the block, which can record what was written."""
-        received: dict[Address, list[Reply]] = {}
+        """As `run`, but any failure or cancellation raises only after the block, which can record what was
+        written. There, an unsent command has an error of `NOT_RUN`, and a missing reply `is_unanswered`.
+        """
+        replies: list[Reply] = [_UNSENT] * len(commands)
+        shares: dict[Address, list[int]] = defaultdict(list)
+        for at, slot in enumerate(slots):
+            shares[self._owners[slot]].append(at)
 
-        async def exchange(node: Address, numbers: list[int], _asking: bool) -> list[Reply]:
-            received[node] = await self._exchange(node, db, [commands[number] for number in numbers])
-            return received[node]
+        async def one(node: Address, share: list[int]) -> None:
+            some = [commands[at] for at in share]
+            client = await self._client_for(node, db, some)
+            answers: list[Reply] = [_UNANSWERED] * len(share)
 
-        policy = RetryPolicy(follow=lambda _node, _reply: None)
-        yield await route(len(commands), lambda number: self._owners[slots[number]], exchange, policy)
-        for node, replies in received.items():
-            _require_stable(node, replies)
+            async def exchange() -> None:
+                answers[:] = await self._exchange(node, client, some)
+
+            try:
+                await with_grace(exchange)
+            finally:
+                for at, answer in zip(share, answers, strict=True):
+                    replies[at] = answer
+
+        try:
+            await concurrently(partial(one, *each) for each in shares.items())
+        finally:
+            yield replies
+        for node, share in shares.items():
+            _require_stable(node, (replies[at] for at in share))
 
     async def send(
         self, slots: Sequence[int], commands: Sequence[Command], *, db: int = 0
@@ -322,6 +359,32 @@ class LiveTarget(SlotRouter):
         await concurrently(partial(one, node) for node in self.primaries)
 
 
+async def with_grace(work: Callable[[], Awaitable[None]]) -> None:
+    """A cancellation reaches `work` only after `GRACE_S`."""
+    scope, is_done = trio.CancelScope(shield=True), trio.Event()
+
+    async def shielded() -> None:
+        with scope:
+            await work()
+        is_done.set()
+
+    async def watch() -> None:
+        try:
+            await is_done.wait()
+        finally:
+            scope.deadline = trio.current_time() + GRACE_S
+
+    await concurrently([shielded, watch])
+
+
+@contextmanager
+def _resync_if_lost(node: Address) -> Iterator[None]:
+    try:
+        yield
+    except LinkError as error:
+        raise ResyncError(f"lost the connection to {node}: {error.reason}") from error
+
+
 def _require_stable(node: Address, replies: Iterable[Reply]) -> None:
     for reply in replies:
         if type(reply) is ReplyError and reply.code in CHANGING:
@@ -330,7 +393,12 @@ def _require_stable(node: Address, replies: Iterable[Reply]) -> None:
 
 def may_have_written(reply: Reply) -> bool:
     """For a reply to SET or RESTORE."""
-    return reply == b"OK" or (isinstance(reply, ReplyError) and reply.code == "UNCONFIRMED")
+    return reply == b"OK" or is_unanswered(reply)
+
+
+def is_unanswered(reply: Reply) -> bool:
+    """Whether it leaves open what the command has done."""
+    return isinstance(reply, ReplyError) and reply.code == "UNCONFIRMED"
 
 
 async def refusing_transactions(fleet: Fleet, nodes: Iterable[Address]) -> Address | None:
@@ -421,13 +489,16 @@ class LiveLoader(KeyLoader):
         self._target.count_replaced(own)
 
     async def _write(self, slots: Sequence[int], entries: Sequence[Entry], db: int) -> list[RoutedReply]:
-        new = self._journal.record_keys(db, (entry.key for entry in entries))
+        new = {entry.key for entry in entries} - self._journal.keys[db]
+        claim = self._journal.claim(db, set() if self._replaces_own else new)
+        self._journal.record_keys(db, new)
         commands = [self._command(entry, replace=entry.key not in new) for entry in entries]
         async with self._target.running(db, slots, commands) as replies:
             failed = {
                 e.key: each for e, each in zip(entries, replies, strict=True) if not may_have_written(each)
             }
             self._journal.forget_keys(db, new.intersection(failed))
+            self._journal.settle(claim, (e.key for e in compress(entries, map(is_unanswered, replies))))
         own = {key for key, why in failed.items() if not isinstance(why, ReplyError) or why.code == "BUSYKEY"}
         if gone := await self._target.gone(db, own):
             self._journal.record_keys(db, compress(gone, gone.values()))

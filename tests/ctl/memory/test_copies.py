@@ -126,11 +126,17 @@ def import_live(ctl: Any, port: int, line: str, then: str = "") -> str:
     target.config_set("maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")
     with Node(config={"repl-diskless-sync-delay": 0}) as node, ThreadPoolExecutor() as pool:
         node.call("SETRANGE", "first", 8 << 20, 1)
+        node.call("BF.RESERVE", "bloom", 0.01, 300, "EXPANSION", 30_000)
+        node.call("CF.RESERVE", "cuckoo", 512, "EXPANSION", 32_768)
+        node.call("BF.RESERVE", "roomy", 0.01, 5_000_000)
+        node.call("JSON.SET", "json", "$", str([0] * 1000))
 
         def write() -> None:
-            wait_until(lambda: target.exists("first"))
+            wait_until(lambda: all(map(target.exists, ("first", "bloom", "cuckoo", "roomy", "json"))))
             target.config_set("maxmemory", target.info()["used_memory"] + (4 << 20))
-            node.call("SETBIT", "first", 60 << 20, 1)  # needs no room
+            node.call("BF.ADD", "roomy", "x")  # these two need no room
+            wait_until(lambda: target.execute_command("BF.EXISTS", "roomy", "x"))
+            node.call("SETBIT", "first", 60 << 20, 1)
             wait_until(lambda: target.getbit("first", 60 << 20))
             node.call(*line.split())
             if then:
@@ -151,6 +157,12 @@ def import_live(ctl: Any, port: int, line: str, then: str = "") -> str:
         "BITFIELD long GET u8 0 SET u32 #3000000 1",
         "BITOP NOT {first}long first",
         "BF.RESERVE long 0.01 10000000",
+        "BF.INSERT long CAPACITY 10000000 ITEMS x",
+        "CF.INSERT long CAPACITY 10000000 ITEMS x",
+        "COPY first long",
+        pytest.param(f"BF.MADD bloom {' '.join(map(str, range(400)))}", id="BF.MADD"),
+        pytest.param(f"CF.INSERT cuckoo ITEMS {' '.join(map(str, range(600)))}", id="CF.INSERT"),
+        pytest.param(f'JSON.SET json $[*] "{"x" * 10_000}"', id="JSON.SET"),
         pytest.param(f"ZADD long 1 {' 1 '.join(map(str, range(200_000)))}", id="ZADD"),
     ],
 )
@@ -161,6 +173,7 @@ def test_a_live_import_stops_before_a_short_command_overfills_a_cache(ctl: Any, 
     assert_nothing_evicted(Redis(port=port))
 
 
-def test_a_live_import_says_that_it_has_overfilled_a_cache(ctl: Any, free_run) -> None:
+def test_a_live_import_says_that_it_has_overfilled_a_cache(ctl: Any, free_run, monkeypatch) -> None:
+    monkeypatch.setattr("ctl.importing.execute.apply.GROWING", frozenset())  # growth that ctl cannot foresee
     lines = "BF.INSERT long CAPACITY 10000000 ITEMS x", "SET last 1"
     assert "may now evict keys" in import_live(ctl, free_run(1), *lines)
