@@ -18,7 +18,8 @@ its data is kept.
 An unattended start must end an outage. So it keeps a Shoal replica's data instead of refusing, and goes on
 if a copy cannot be made.
 
-A removal has one rule: the node's data is kept unless a running primary is known to contain it.
+A removal has one rule: each file that may have the node's latest data is kept, unless a running primary is
+known to contain that data and can write its own files.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ctl.errors import CtlError
+from ctl.execute.aof import cannot_append, lacks_aof
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.baseline import is_edited
 from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own, load
@@ -225,37 +227,50 @@ async def require_spare_files(
         if on_event is None:
             continue
         move_kept_copies(cluster, node, on_event)
-        is_known = await info_of(cluster, node, fleet) or final_position(cluster, node)
-        for path in () if is_known else _unloaded_paths(cluster, node):
-            on_event(_kept_note(node, keep_copy(path, cluster.directory)))
-        if await _is_spare(cluster, node, fleet):
-            continue
-        path = loaded_path(cluster.conf_path(node))[1]
-        try:
-            path = await _saved_path(cluster, node, fleet)
-        except CtlError as error:  # a broken disk may be the reason for the removal
-            on_event(_failure_note(node, error))
-        if path.exists():
+        for path in await _needed_paths(cluster, node, fleet, on_event):
             is_deleted = path.parent.resolve().is_relative_to(cluster.directory.resolve() / str(node.port))
             on_event(_kept_note(node, keep_copy(path, cluster.directory) if is_deleted else path))
 
 
+async def _needed_paths(
+    cluster: LocalCluster, node: LocalNode, fleet: Fleet, on_event: OnEvent
+) -> list[Path]:
+    """The node's files that must outlast it. Raises CtlError."""
+    info, is_spare = await info_of(cluster, node, fleet), await _is_spare(cluster, node, fleet)
+    if is_spare and info:
+        return []
+    paths = [] if is_spare else [loaded_path(cluster.conf_path(node))[1]]
+    if info.get("loading") == "0":
+        try:
+            await save_data(fleet, cluster.address(node))
+        except CtlError as error:  # a broken disk may be the reason for the removal
+            on_event(_failure_note(node, error))
+        else:
+            if names := await readable_settings(fleet, cluster.address(node), "dir", "dbfilename"):
+                return [Path(names["dir"], names["dbfilename"])]
+    for path in () if final_position(cluster, node) else _unloaded_paths(cluster, node):
+        with suppress(OSError):  # an AOF has no position
+            if (data := _snapshot_data(path)).history and await _is_on_primary(cluster, node, data, fleet):
+                continue
+        paths.append(path)
+    return [path for path in paths if path.exists()]
+
+
 def _unloaded_paths(cluster: LocalCluster, node: LocalNode) -> list[Path]:
-    """The data in its directory that are newer than those that it would load. Its AOF may have been turned
-    on at run time, or its paths edited. A snapshot beside a loaded AOF is left out. Raises CtlError.
+    """Its other data, unless that is older than what it would load. Its AOF may have been turned on or off
+    at run time, or its paths edited. Raises CtlError.
     """
     conf = cluster.conf_path(node)
     try:
-        paths = {conf.parent / path.name for path in data_paths(conf)}
+        paths = {each for path in data_paths(conf) for each in (path, conf.parent / path.name)}
         paths |= {*conf.parent.glob("*.rdb"), *(each.parent for each in conf.parent.glob("*/*.manifest"))}
-        kind, loaded = loaded_path(conf)
+        _, loaded = loaded_path(conf)
         loaded_s = max((file.stat().st_mtime for file in files_in(loaded)), default=0)
-        if kind == "AOF" and loaded_s:
-            paths -= {*conf.parent.glob("*.rdb")}
         return [
             path
             for path in sorted(paths - {*conf.parent.glob("temp*")})
-            if any(file.stat().st_mtime > loaded_s and not _has_no_keys(file) for file in files_in(path))
+            if path.resolve() != loaded.resolve()
+            and any(file.stat().st_mtime >= loaded_s and not _has_no_keys(file) for file in files_in(path))
         ]
     except OSError:  # a broken disk may be the reason for the removal
         return []
@@ -278,16 +293,35 @@ async def _is_spare(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> boo
     """Whether the node has no keys, or a running primary is known to have all its writes."""
     info = await info_of(cluster, node, fleet)
     is_drained = info.get("role") == "master" and not cluster.watched  # its keys move out before it leaves
-    if is_drained or info.get("master_link_status") == "up":
+    if is_drained:
         return True
+    if info.get("master_link_status") == "up":
+        followed = await _primary_name(cluster, node, fleet)
+        primary = next((each for each in cluster.servers if _name(cluster, each) == followed), None)
+        theirs = await info_of(cluster, primary, fleet) if primary else {}
+        must_save = theirs.get("aof_enabled") == "0" and not cluster.watched  # before its last replica leaves
+        if must_save or not _cannot_persist(theirs):
+            return True
     own = _live_data(info) if info.get("loading") == "0" else _final_file_data(cluster, node)
     if own.keys == 0:
         return own != _NO_FILE  # its file may be merely unreadable
+    return await _is_on_primary(cluster, node, own, fleet)
+
+
+def _cannot_persist(info: dict[str, str]) -> bool:
+    """Whether a node with this INFO fails to write the file that it would start from."""
+    if info.get("aof_enabled") == "1":
+        return cannot_append(info) or lacks_aof(info)
+    return info.get("rdb_last_bgsave_status") == "err"
+
+
+async def _is_on_primary(cluster: LocalCluster, node: LocalNode, own: _Data, fleet: Fleet) -> bool:
+    """Whether a running primary is known to have this data of the node, and can write its own files."""
     followed, proofs = await _primary_name(cluster, node, fleet), list[bool]()
 
     async def ask(other: LocalNode) -> None:
         theirs = await info_of(cluster, other, fleet)
-        if (theirs.get("role"), theirs.get("loading")) != ("master", "0"):
+        if (theirs.get("role"), theirs.get("loading")) != ("master", "0") or _cannot_persist(theirs):
             return
         # An AOF has no position, but all its writes came from a primary that has had that role throughout.
         is_unchanged = _has_run_since(theirs, own.at_s)
@@ -316,7 +350,7 @@ def move_kept_copies(cluster: LocalCluster, node: LocalNode, on_event: OnEvent) 
 
 
 def _doubt(node: LocalNode) -> str:
-    return f"node {node.port} may have writes that the current primary lacks"
+    return f"node {node.port} may have writes that the current primary lacks or has not saved"
 
 
 def _failure_note(node: LocalNode, error: CtlError) -> Note:

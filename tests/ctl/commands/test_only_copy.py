@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import shutil
 import signal
 from collections.abc import Callable
@@ -17,7 +18,7 @@ from redis import Redis, RedisError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
 from ctl.execute.local import old_files
-from ctl.execute.local.node_files import keep_copy
+from ctl.execute.local.node_files import files_in, keep_copy
 from gossip.slots import key_slot
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
@@ -623,3 +624,21 @@ def test_replicas_whose_data_the_primary_has_leave_no_copy(ctl: Any, create: Cre
     for replica in range(port + 1, port + 4):
         ctl("remove-node", str(replica), "--yes")
     assert not [*ctl.directory.rglob("kept-*")]
+
+
+@pytest.mark.parametrize(("appendonly", "is_stopped"), [("yes", False), ("yes", True), ("no", True)])
+def test_a_replica_leaves_its_data_while_its_primary_cannot_write_its_own(
+    ctl: Any, create: Create, appendonly: str, is_stopped: bool
+) -> None:
+    port = create(2, 1, f"--node-option=appendonly={appendonly}")
+    await_aof(port + 1)
+    send(port, "CONFIG SET stop-writes-on-bgsave-error no", f"SET large {os.urandom(200_000).hex()}")
+    resource.prlimit(ctl.cluster.nodes[0].process.pid, resource.RLIMIT_FSIZE, (100_000, 100_000))
+    send(port, "SET b unsaved", "BGSAVE")
+    status = "aof_last_write_status" if appendonly == "yes" else "rdb_last_bgsave_status"
+    wait_until(lambda: send(port, "INFO")[status] == "err" and send(port + 1, "KEYS b"))
+    if is_stopped:
+        ctl("stop", str(port + 1))
+    assert "is kept as" in " ".join(ctl("remove-node", str(port + 1), "--yes").split())
+    kept = (file for path in ctl.directory.glob("kept-*") for file in files_in(path))
+    assert any(b"unsaved" in file.read_bytes() for file in kept)

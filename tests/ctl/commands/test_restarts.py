@@ -197,10 +197,12 @@ def test_a_crashed_replica_that_may_be_ahead_leaves_a_copy(ctl: Any, create: Cre
     local.launch(ctl.cluster, ctl.cluster.nodes[:1])
     wait_until(lambda: "OK" in ctl("call", f"--node={port}", "SET", "b", "new", status=None), "it serves")
     notes = ctl.json("remove-node", str(port + 1), "--yes")["notes"]
-    [kept] = ctl.directory.glob("kept-*")
-    assert str(kept) in " ".join(notes)
-    ctl("import", str(kept), "--skip-existing", "--yes")
-    assert send(port, "GET a") == "kept"
+    copies = [*ctl.directory.glob("kept-*")]
+    assert len(copies) == 1 + (appendonly == "yes")  # its snapshot is newer than its AOF
+    for kept in copies:
+        assert str(kept) in " ".join(notes)
+        ctl("import", str(kept), "--skip-existing", "--yes")
+        assert send(port, "GETDEL a") == "kept"
 
 
 def test_a_snapshot_outlives_an_old_aof(ctl: Any, create: Create) -> None:
