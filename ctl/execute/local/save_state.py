@@ -25,9 +25,9 @@ from ctl.execute.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.execute.local.baseline import Baseline, read_baseline, write_baseline
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.first_aof import loaded_aof
-from ctl.execute.local.includes import GENERATED, copy_included_edits
+from ctl.execute.local.includes import copy_included_edits, loaded_directives, override_included
 from ctl.execute.local.log_files import tail
-from ctl.execute.local.node_conf import differing, lines_by_name, quoted, reconciled, without_usual_user
+from ctl.execute.local.node_conf import differing, lines_by_name, reconciled, without_usual_user
 from ctl.execute.local.node_files import included_text, put, read_text, saved_watch, settings_files
 from ctl.execute.local.stop_record import info_of
 from ctl.execute.settings import readable_settings
@@ -165,8 +165,8 @@ async def _keeping(
         lines = lines_by_name(before)
         unsure = {name for name in edits if _may_be_outdated(name, lines.get(name, []), is_conf=is_conf)}
     yield
-    if is_conf and overridden:
-        await _override_included(fleet, cluster.address(node), file, overridden)
+    if is_conf and (included := loaded_directives(file, overridden)):
+        override_included(file, await readable_settings(fleet, cluster.address(node), *included))
     rewritten = read_text(file)
     may_be_old = "user default" in unsure and "requirepass" in edits  # the user's line then overrides it
     own = rewritten if may_be_old else without_usual_user(before, rewritten)
@@ -184,15 +184,6 @@ async def _keeping(
         _follow_included(file, on_note, overridden)
     if users := [name for name in differing(before, own) if name in unsure]:
         on_note(f"{file} was also written by its node; the node wins for: {', '.join(users)}.")
-
-
-async def _override_included(fleet: Fleet, node: Address, conf: Path, names: Collection[str]) -> None:
-    """A rewrite leaves out a default value, so that of an included file would return."""
-    text = read_text(conf)
-    omitted = (lines_by_name(included_text(conf)).keys() - lines_by_name(text).keys()) & set(names)
-    if omitted and (values := await readable_settings(fleet, node, *sorted(omitted))):
-        lines = "".join(f"{name} {value or quoted(value)}\n" for name, value in values.items())
-        put(conf, f"{text.rstrip()}\n{'' if GENERATED in text else GENERATED}{lines}")
 
 
 def _follow_included(conf: Path, on_note: Callable[[str], None], overridden: Collection[str]) -> None:

@@ -34,17 +34,21 @@ def test_an_added_node_follows_edits_of_an_included_file(ctl: Any, create: Creat
         assert send(each, "ACL USERS") == ["default"]
 
 
-@pytest.mark.parametrize("change", ["an AOF at run time", "an edited dir", "an edited dbfilename"])
+@pytest.mark.parametrize(
+    "change", ["an AOF at run time", "no AOF at run time", "an edited dir", "an edited dbfilename"]
+)
 def test_a_removal_keeps_files_that_the_node_would_not_load(
     ctl: Any, create: Create, tmp_path: Path, change: str
 ) -> None:
-    port = create(2, 1)
+    port = create(2, 1, *["--node-option=appendonly=yes"] * change.startswith("no AOF"))
     send(port, "SET a kept", "WAIT 1 0", "SAVE")
     ctl("stop", str(port + 1))
-    send(port, "SET b later")
+    send(port, "CONFIG SET appendonly no", "SET b later")
     if "edited" in change:
         send(port, "SAVE")
         append(ctl, port, f"dir {tmp_path}\n" if change.endswith("dir") else "dbfilename other.rdb\n")
+    elif change.startswith("no AOF"):
+        send(port, "SAVE")
     else:
         send(port, "CONFIG SET appendonly yes")
         wait_until(lambda: [*ctl.directory.glob(f"{port}/appendonlydir/*.base.rdb")])
@@ -83,3 +87,37 @@ def test_a_default_value_overrides_an_included_one(
         "0",
         "",
     ]
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server", "valkey-9/valkey-server"])
+def test_a_restart_changes_no_included_setting(ctl: Any, create: Create, tmp_path: Path, server: str) -> None:
+    def after_restart(*names: str) -> list[str]:
+        ctl("stop")
+        ctl("start")
+        return [send(port, f"CONFIG GET {name}")[1] for name in names]
+
+    others = "maxmemory 20mb\ntimeout 500\nslave-priority 7\n"
+    (common := tmp_path / "common.conf").write_text(f"save 900 1\nsave 800 2\n{others}")
+    server = server if server == "shoal" else program(server)
+    port = create(1, 0, f"--server={server}", f"--node-option=include={common}")
+    send(port, "CONFIG SET maxmemory 0 replica-priority 100")
+    ctl("set-config", "timeout", "0", f"--addr=127.0.0.1:{port}", "--yes")
+    for _ in range(2):
+        assert after_restart("maxmemory", "timeout", "replica-priority") == ["0", "0", "100"]
+        assert send(port, "CONFIG GET save")[1] == "900 1 800 2"
+    common.write_text(f"save 700 3\n{others}timeout 600\n")
+    append(ctl, port, "replica-priority 9\n")
+    assert after_restart("save", "timeout", "replica-priority") == ["700 3", "600", "9"]
+    ctl("set-config", "save", "600 4", "--yes")
+    assert after_restart("save") == ["600 4"]
+
+
+def test_a_file_that_is_included_after_the_start_takes_effect(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    (common := tmp_path / "common.conf").write_text("timeout 500\n")
+    append(ctl, port := create(1, 0), f"include {common}\n")
+    ctl("set-config", "hz", "20", "--yes")
+    ctl("stop")
+    ctl("start")
+    assert send(port, "CONFIG GET timeout")[1] == "500"
