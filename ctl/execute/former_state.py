@@ -25,7 +25,7 @@ from ctl.execute.restart_marker import (
     delete_marker,
     has_marker,
     has_offset,
-    has_older_snapshot,
+    has_recent_snapshot,
     write_marker,
 )
 from ctl.execute.settings import readable_settings
@@ -50,6 +50,36 @@ _NO_SETTINGS = ("requirepass", "cluster-last-backup", "cluster-archived-until")
 
 class MissingDataError(CtlError):
     """A restarted node may lack data that its files still have."""
+
+
+class SnapshotAtRiskError(MissingDataError):
+    """The missing data may be in the snapshot that the node's next save replaces."""
+
+
+class UncheckedDataError(MissingDataError):
+    """Nothing shows whether a restarted node has loaded its latest file."""
+
+
+async def risky_save_points(fleet: Fleet, node: Address, error: MissingDataError) -> str:
+    """The node's `save` setting if a save could destroy the missing data; otherwise empty."""
+    is_at_risk = isinstance(error, SnapshotAtRiskError)
+    return (await readable_settings(fleet, node, "save")).get("save", "") if is_at_risk else ""
+
+
+async def suspend_saves(fleet: Fleet, node: Address, points: str) -> str:
+    """Turns off these save points, and with them the save at its exit. Returns a sentence on the outcome."""
+    [answer] = await call_each(fleet, [node], ("CONFIG", "SET", "save", ""))
+    if isinstance(answer.reply, ReplyError):
+        return f"{node} may save over its snapshot at any time: {answer.reply.text}."
+    return f"To protect its snapshot, {node} saves nothing until a restart or `CONFIG SET save '{points}'`."
+
+
+async def resume_saves(fleet: Fleet, node: Address, points: str) -> None:
+    """Undoes `suspend_saves`, unless the operator has set other points."""
+    if points and not (await readable_settings(fleet, node, "save")).get("save"):
+        [answer] = await call_each(fleet, [node], ("CONFIG", "SET", "save", points))
+        if isinstance(answer.reply, ReplyError):
+            raise CtlError(f"{node} refuses its former save points, {points}: {answer.reply.text}")
 
 
 async def add_unsaved_users(fleet: Fleet, node: Address, server: str, users: Users) -> list[str]:
@@ -97,7 +127,8 @@ def changed_settings(before: Mapping[str, str], now: Mapping[str, str]) -> list[
 def require_same_file(node: str, written: str, loaded: str, then: str) -> None:
     """Raises CtlError unless the node has loaded the file that it wrote before its restart."""
     if loaded != written:
-        raise MissingDataError(
+        is_ignored = written.startswith("snapshot") and loaded.startswith("AOF")
+        raise (SnapshotAtRiskError if is_ignored else MissingDataError)(
             f"{node} restarted with the {loaded} instead of its {written}, and may lack data",
             f"Stop its clients and copy the {written} now: a save or CONFIG SET may overwrite it. "
             "If data is missing, start the node from that copy, with its former settings. "
@@ -144,14 +175,14 @@ def require_same_data(
     remedy = f"the files of all nodes match their running settings, and {then}."
     is_changed = was_limited or {*_LIMITS} & {*changed_settings(former.values, now)}
     if is_changed and int(view.info.get("evicted_keys", 0)):
-        raise MissingDataError(
+        raise SnapshotAtRiskError(
             f"{text}, and has evicted keys",
             "Copy its data files now, and restore its limits with CONFIG SET. `ctl cluster import COPY "
             "--skip-existing` brings the keys back from a kept copy or the snapshot; its own AOF has the "
             f"evictions too. Then make {remedy}",
         )
     if (jump_ms := _clock_jump_ms(view.info, former.info)) > TOLERANCE_MS and _has_ttls(former.info):
-        raise MissingDataError(
+        raise SnapshotAtRiskError(
             f"{view.address} restarted with its clock {span(jump_ms / 1000)} ahead, so keys expire early",
             "Copy its data files now, and set its clock. Restore what has expired from a kept copy or the "
             f"snapshot; its own AOF has the deletions too. Then {then}.",
@@ -167,30 +198,36 @@ def require_same_data(
 
 
 async def require_latest_file(
-    fleet: Fleet, view: NodeView, former: FormerSettings, then: str, timeout_s: float
-) -> list[str]:
-    """Raises MissingDataError if the node has loaded an older file than its last one.
+    fleet: Fleet, view: NodeView, former: FormerSettings, then: str, timeout_s: float, *, by_ctl: bool
+) -> None:
+    """Raises MissingDataError unless the node is known to have loaded its last file.
 
-    If nothing tells, its expired keys may be those of such a file, so they excuse no missing ones.
+    A restart `by_ctl` touches no file, and their names were checked before it. Only `dir` may have changed.
+    If nothing tells, its expired keys may be those of an older file, so they excuse no missing ones.
     """
     is_valid = former.marker and _time_ms(view.info) - _time_ms(former.info) < VALID_MS
     found = await has_marker(fleet, view.address, former.marker, timeout_s) if is_valid else None
     is_current = has_offset(view.info, former.info)
     if found or is_current:
-        return []
+        return
     if found is False and not _may_have_evicted(view, former.info):
         sign, lead = "without a key that ctl had just written", "Unless a client has deleted that key, the"
     elif is_current is False:
         sign, lead = "at an earlier replication offset", "The"
-    elif await has_older_snapshot(fleet, view, former.info):
+    elif (is_recent := await has_recent_snapshot(fleet, view, former.info)) is False:
         sign, lead = "from a snapshot with an earlier date", "The"
     elif shortfall := shortfall_of(view, former.info, trusts_expired=False):
         sign, lead = f"with {shortfall}", "Unless the others have just expired, the"
+    elif is_recent or (
+        by_ctl and former.values.get("dir") == (await data_settings(fleet, view.address)).get("dir")
+    ):
+        return
     else:
-        return [
-            f"{view.address} may have loaded an older data file: ctl could compare only its key counts. "
-            "The exact check needs room and permission for a key shoal-ctl:restart:*, which lasts a day."
-        ]
+        raise UncheckedDataError(
+            f"{view.address} may have loaded an older data file: ctl could compare only its key counts",
+            "The exact check needs room and permission for a key shoal-ctl:restart:*, which lasts a day. "
+            f"Check that the node has its latest writes, then {then}.",
+        )
     raise MissingDataError(
         f"{view.address} restarted {sign}, and may lack data",
         f"{lead} node has not loaded its latest data file. "
@@ -295,27 +332,31 @@ class StateKeeper:
         local: LocalCluster | None,
         *,
         restores: bool,
+        by_ctl: bool,
     ) -> None:
+        self._by_ctl = by_ctl
         self._fleet, self._everybody, self._on_note, self._restores = fleet, everybody, on_note, restores
         self._confs = {local.address(node): local.conf_path(node) for node in local.servers} if local else {}
         self._files: dict[Address, FormerFiles] = {}
-        self._markers: dict[str, str] = {}  # by node ID
+        self._markers: dict[str, FormerSettings] = {}  # by node ID
         self.only_copies: dict[str, NodeView] = {}
         self._former: dict[Member, tuple[FormerUsers, dict[str, str]]] = {}
 
     async def mark(self, primary: Member) -> None:
         """Call before its last save."""
-        self._markers[primary.node_id] = await write_marker(self._fleet, primary)
+        assert primary.view is not None, "it answered"
+        settings = await data_settings(self._fleet, primary.view.address)
+        marker = await write_marker(self._fleet, primary)
+        self._markers[primary.node_id] = before_restart(primary.view, settings, marker)
 
-    async def require_marker(self, node_id: str, before: NodeView, now: NodeView, timeout_s: float) -> None:
-        if node_id in self._markers:
-            former = before_restart(before, {}, self._markers[node_id])
-            for note in await require_latest_file(self._fleet, now, former, "try again", timeout_s):
-                self._on_note(note)
+    async def require_marker(self, node_id: str, now: NodeView, timeout_s: float) -> None:
+        former = self._markers.get(node_id)
+        if former and former.info.get("run_id") != now.info.get("run_id"):
+            await require_latest_file(self._fleet, now, former, "try again", timeout_s, by_ctl=self._by_ctl)
 
     async def delete_markers(self) -> None:
-        for marker in self._markers.values():
-            await delete_marker(self._fleet, self._everybody, marker)
+        for former in self._markers.values():
+            await delete_marker(self._fleet, self._everybody, former.marker)
 
     async def record(self, member: Member) -> None:
         assert member.address is not None, "it answered"
@@ -368,10 +409,12 @@ class StateKeeper:
         view = replace(before, info=await self._loaded_info(node, timeout_s))
         try:
             require_same_data(view, former, now, "try again")
-            await self.require_marker(node_id, before, view, timeout_s)
-        except MissingDataError:
+            await self.require_marker(node_id, view, timeout_s)
+        except MissingDataError as error:
             if node in self._files and (note := self._files[node].keep(str(node))):
                 self._on_note(note)
+            elif not self._by_ctl and (points := await risky_save_points(self._fleet, node, error)):
+                self._on_note(await suspend_saves(self._fleet, node, points))
             raise
 
     async def _loaded_info(self, node: Address, timeout_s: float) -> Mapping[str, str]:

@@ -18,6 +18,7 @@ import trio
 
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
+from ctl.execute.flushes import read_info
 from ctl.execute.local.cluster import READY_EVERY_S
 from ctl.execute.local.snapshot_header import snapshot_header
 from ctl.execute.lock import MARKER_PREFIX
@@ -32,6 +33,7 @@ from node.resp.client import ReplyError
 VALID_MS = 23 * 3_600_000
 _TTL_MS = 24 * 3_600_000
 _ROOM_BYTES = 64 << 10
+_FILE_CLOCK_LAG_S = 0.01
 
 
 async def write_marker(fleet: Fleet, primary: Member) -> str:
@@ -68,18 +70,23 @@ def has_offset(info: Mapping[str, str], former: Mapping[str, str]) -> bool | Non
     return int(info["second_repl_offset"]) > int(former["master_repl_offset"])
 
 
-async def has_older_snapshot(fleet: Fleet, view: NodeView, former: Mapping[str, str]) -> bool:
-    """Whether it has loaded a snapshot from before the `former` INFO; False if ctl cannot see its files."""
+async def has_recent_snapshot(fleet: Fleet, view: NodeView, former: Mapping[str, str]) -> bool | None:
+    """Whether it has loaded a snapshot from after the `former` INFO; None if ctl cannot see that file."""
     has_loaded = view.info.get("aof_enabled") == "0" and view.info.get("run_id") != former.get("run_id")
     if not (has_loaded and view.address.host.startswith("127.")):
-        return False
+        return None
     names = await readable_settings(fleet, view.address, "dir", "dbfilename", "cluster-config-file")
     with suppress(OSError, KeyError, ValueError):
         members = Path(names["dir"], names["cluster-config-file"]).read_text()
         if own_id(members) == view.myself.node_id:  # the address may be a tunnel's or a container's
-            aux, _ = snapshot_header(Path(names["dir"], names["dbfilename"]))
-            return int(aux[b"ctime"]) + 1 < int(former["server_time_usec"]) // 1_000_000
-    return False
+            snapshot = Path(names["dir"], names["dbfilename"])
+            saved_s = min(snapshot.stat().st_mtime, int(snapshot_header(snapshot)[0][b"ctime"]) + 1)
+            lead_s = saved_s - int(former["server_time_usec"]) / 1e6
+            if lead_s < -1:
+                return False
+            if lead_s > -_FILE_CLOCK_LAG_S and (await read_info(fleet, view.address)).get("rdb_saves") == "0":
+                return True
+    return None
 
 
 async def delete_marker(fleet: Fleet, nodes: Sequence[Address], marker: str) -> None:

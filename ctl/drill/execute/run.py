@@ -27,6 +27,7 @@ from ctl.drill.execute.faults import Fault, fault_for
 from ctl.drill.execute.history_file import HistoryFile
 from ctl.drill.execute.logs import LogCollector
 from ctl.drill.execute.replacement import Destroyer, NodeReplacement, running_autopilot
+from ctl.drill.execute.snapshots import DrillSnapshots
 from ctl.drill.plan.drill import Drill
 from ctl.drill.plan.records import DrillRecords, DrillSetup, Stage, StageReached, VerdictNote, Writer
 from ctl.drill.plan.report import DrillLimits
@@ -41,7 +42,7 @@ from ctl.execute.former_state import StateKeeper, shortfall_of
 from ctl.execute.full_disks import require_surviving_copies
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded, save_data
+from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded
 from ctl.execute.local.save_state import keeping_edits_in_failover, save_state
 from ctl.execute.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
 from ctl.execute.rolling import RollingRestart, until_well
@@ -122,8 +123,14 @@ class DrillRunner:
         is_local = opts.cluster and all(each.address in opts.cluster.addresses for each in drill.victims)
         is_unsaved = opts.commands[0] and not (is_local or self._replacement)
         self._keeper = StateKeeper(
-            fleet, self._addresses, self._note, opts.cluster, restores=bool(is_unsaved)
+            fleet,
+            self._addresses,
+            self._note,
+            opts.cluster,
+            restores=bool(is_unsaved),
+            by_ctl=not opts.commands[0],
         )
+        self._snapshots = DrillSnapshots(fleet, opts.cluster)
         self._fault = self._replacement or self._make_fault()
         # A destroyed node takes its log with it.
         self._logs = LogCollector(opts.cluster) if opts.cluster and not self._replacement else None
@@ -184,6 +191,11 @@ class DrillRunner:
                     self._workload.stop()
             await self._stage("read every key", self._workload.read_all(FINAL_READ_TIMEOUT_S))
         finally:
+            reached = self._records.reached_ms
+            for note in self._snapshots.clean_up(
+                may_be_needed="fault" in reached and "recovered" not in reached
+            ):
+                self._note(note)
             with trio.CancelScope(shield=True), trio.move_on_after(CLEAN_UP_TIMEOUT_S + 5):
                 await self._workload.remove_all(CLEAN_UP_TIMEOUT_S)
                 await self._keeper.delete_markers()
@@ -274,7 +286,7 @@ class DrillRunner:
             if member in saved or (member.view and member.view.info.get("aof_enabled") == "1"):
                 await self._keeper.mark(member)
         for view in (member.view for member in saved if member.view):
-            await self._stage(f"save {view.address}", save_data(self._fleet, view.address))
+            await self._stage(f"save {view.address}", self._snapshots.save(view.address))
         self._keeper.only_copies = {m.node_id: m.view for m in without_replica(now, primaries) if m.view}
         return primaries
 
@@ -295,7 +307,7 @@ class DrillRunner:
                 raise CtlError(f"the shard of {before.name} has only {left}")
             if now.is_primary:
                 timeout_s = self._opts.recover_timeout_s
-                await self._keeper.require_marker(before.node_id, before.view, now.view, timeout_s)
+                await self._keeper.require_marker(before.node_id, now.view, timeout_s)
 
     async def _stage(self, title: str, work: Awaitable[T]) -> T:
         began_s = trio.current_time()

@@ -85,7 +85,7 @@ def test_a_node_that_has_evicted_is_not_restarted_again(
     home, where = ctl.directory / str(port), (f"--addr=127.0.0.1:{port}", "--yes")
     monkeypatch.setattr("ctl.execute.upgrade.prevent_evictions", AsyncMock(return_value=False))  # too late
     assert "has evicted keys" in upgrade(f"$(mkdir {tmp_path}/once && echo {SMALL})")
-    send(port, "CONFIG SET maxmemory 0 maxmemory-policy noeviction")
+    assert send(port, "CONFIG SET maxmemory 0 maxmemory-policy noeviction", "CONFIG GET save")[1] == ""
     for verb in ("resume", "rollback"):
         assert "--accept-data" in ctl(verb, *where, status=1)
     if remedy == "import":
@@ -97,6 +97,7 @@ def test_a_node_that_has_evicted_is_not_restarted_again(
         wait_until(lambda: send(port, "EXISTS large"), not_yet=(RedisError,))
         ctl("resume", *where)
     assert send(port, "EXISTS large")
+    assert send(port, "CONFIG GET save")[1]
 
 
 @pytest.mark.parametrize("ttl", ["PERSIST a", "EXPIRE a 86400"])
@@ -162,9 +163,31 @@ def test_an_older_file_with_the_same_keys_stops_the_upgrade(ctl: Any, upgrade: U
     assert (send(port, "GET a"), send(port, "DBSIZE")) == ("newer", 1)
 
 
-def test_a_refused_marker_is_reported(upgrade: Upgrade, port: int) -> None:
+def test_a_recent_snapshot_needs_no_marker(upgrade: Upgrade, port: int) -> None:
     send(port, NO_MARKER)
-    assert "only its key counts" in upgrade("", status=0)
+    assert "only its key counts" not in upgrade("", status=0)
+
+
+@pytest.mark.parametrize("verb", ["resume", "rollback"])
+def test_data_that_cannot_be_checked_must_be_accepted(
+    ctl: Any, upgrade: Upgrade, port: int, verb: str
+) -> None:
+    ctl("set-config", "appendonly", "yes", "--yes")
+    send(port, "SET a newer", NO_MARKER, "CONFIG REWRITE")
+    assert "only its key counts" in upgrade(f"$(truncate -s 0 {ctl.directory}/{port}/*/*.incr.aof)")
+    again = (verb, f"--addr=127.0.0.1:{port}", "--yes")
+    assert "--accept-data" in ctl(*again, status=1)
+    ctl(*again, "--accept-data")
+
+
+def test_a_node_does_not_save_over_the_snapshot_that_it_has_ignored(
+    ctl: Any, upgrade: Upgrade, port: int
+) -> None:
+    assert "CONFIG SET save '1 1'" in upgrade("--appendonly yes --save 1 1")
+    assert send(port, "CONFIG GET save")[1] == ""
+    subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN"], check=True)
+    subprocess.run([program(SERVER), ctl.directory / f"{port}/node.conf", "--daemonize", "yes"], check=True)
+    wait_until(lambda: send(port, "EXISTS a"), not_yet=(RedisError,))
 
 
 @pytest.mark.parametrize("is_old", [False, True])
@@ -218,7 +241,7 @@ def test_a_cache_may_evict_the_marker(upgrade: Upgrade, port: int) -> None:
     send(port, "CONFIG SET maxmemory 8mb maxmemory-policy volatile-lru", "CONFIG REWRITE")
     cli = f"{program('redis-cli')} -p {port}"
     overfill = f"until {cli} SETRANGE large 9000000 x | grep OOM; do :; done; {cli} DEL large"
-    assert "only its key counts" in upgrade("", overfill, status=0)
+    assert "only its key counts" not in upgrade("", overfill, status=0)
 
 
 def test_a_nearly_full_node_that_evicts_nothing_needs_the_marker(

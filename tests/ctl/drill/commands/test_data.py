@@ -187,3 +187,21 @@ def test_only_repairs_start_during_a_drill(
     drill(*KILL)
     assert [b"running here: drill" in each for each in said] == [True, True, True, False], said
     ctl(*UPGRADE, "--dry-run")
+
+
+@pytest.mark.parametrize("had_snapshot", [False, True])
+def test_a_node_without_save_points_gains_no_snapshot(
+    ctl: Any, drill: Any, create: Create, had_snapshot: bool
+) -> None:
+    port = create(2, 1, "--node-option=save=", "--node-option=replica-refuse-empty-primary=no")
+    send(port, "SET b kept", "SAVE" if had_snapshot else "PING")
+    drill(*KILL, status=None)
+    assert send(port, "GET b") == "kept"
+    assert (ctl.directory / str(port) / "dump.rdb").exists() == had_snapshot
+
+
+def test_a_restart_by_ctl_needs_no_marker(ctl: Any, drill: Any, create: Create) -> None:
+    port = create(1, 0, "--node-option=appendonly=yes")
+    send(port, "ACL SETUSER default -exists")
+    ctl(*UPGRADE)
+    drill(*ROLLING)
