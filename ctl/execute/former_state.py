@@ -52,34 +52,8 @@ class MissingDataError(CtlError):
     """A restarted node may lack data that its files still have."""
 
 
-class SnapshotAtRiskError(MissingDataError):
-    """The missing data may be in the snapshot that the node's next save replaces."""
-
-
 class UncheckedDataError(MissingDataError):
     """Nothing shows whether a restarted node has loaded its latest file."""
-
-
-async def risky_save_points(fleet: Fleet, node: Address, error: MissingDataError) -> str:
-    """The node's `save` setting if a save could destroy the missing data; otherwise empty."""
-    is_at_risk = isinstance(error, SnapshotAtRiskError)
-    return (await readable_settings(fleet, node, "save")).get("save", "") if is_at_risk else ""
-
-
-async def suspend_saves(fleet: Fleet, node: Address, points: str) -> str:
-    """Turns off these save points, and with them the save at its exit. Returns a sentence on the outcome."""
-    [answer] = await call_each(fleet, [node], ("CONFIG", "SET", "save", ""))
-    if isinstance(answer.reply, ReplyError):
-        return f"{node} may save over its snapshot at any time: {answer.reply.text}."
-    return f"To protect its snapshot, {node} saves nothing until a restart or `CONFIG SET save '{points}'`."
-
-
-async def resume_saves(fleet: Fleet, node: Address, points: str) -> None:
-    """Undoes `suspend_saves`, unless the operator has set other points."""
-    if points and not (await readable_settings(fleet, node, "save")).get("save"):
-        [answer] = await call_each(fleet, [node], ("CONFIG", "SET", "save", points))
-        if isinstance(answer.reply, ReplyError):
-            raise CtlError(f"{node} refuses its former save points, {points}: {answer.reply.text}")
 
 
 async def add_unsaved_users(fleet: Fleet, node: Address, server: str, users: Users) -> list[str]:
@@ -127,8 +101,7 @@ def changed_settings(before: Mapping[str, str], now: Mapping[str, str]) -> list[
 def require_same_file(node: str, written: str, loaded: str, then: str) -> None:
     """Raises CtlError unless the node has loaded the file that it wrote before its restart."""
     if loaded != written:
-        is_ignored = written.startswith("snapshot") and loaded.startswith("AOF")
-        raise (SnapshotAtRiskError if is_ignored else MissingDataError)(
+        raise MissingDataError(
             f"{node} restarted with the {loaded} instead of its {written}, and may lack data",
             f"Stop its clients and copy the {written} now: a save or CONFIG SET may overwrite it. "
             "If data is missing, start the node from that copy, with its former settings. "
@@ -175,14 +148,14 @@ def require_same_data(
     remedy = f"the files of all nodes match their running settings, and {then}."
     is_changed = was_limited or {*_LIMITS} & {*changed_settings(former.values, now)}
     if is_changed and int(view.info.get("evicted_keys", 0)):
-        raise SnapshotAtRiskError(
+        raise MissingDataError(
             f"{text}, and has evicted keys",
             "Copy its data files now, and restore its limits with CONFIG SET. `ctl cluster import COPY "
             "--skip-existing` brings the keys back from a kept copy or the snapshot; its own AOF has the "
             f"evictions too. Then make {remedy}",
         )
     if (jump_ms := _clock_jump_ms(view.info, former.info)) > TOLERANCE_MS and _has_ttls(former.info):
-        raise SnapshotAtRiskError(
+        raise MissingDataError(
             f"{view.address} restarted with its clock {span(jump_ms / 1000)} ahead, so keys expire early",
             "Copy its data files now, and set its clock. Restore what has expired from a kept copy or the "
             f"snapshot; its own AOF has the deletions too. Then {then}.",
@@ -410,11 +383,9 @@ class StateKeeper:
         try:
             require_same_data(view, former, now, "try again")
             await self.require_marker(node_id, view, timeout_s)
-        except MissingDataError as error:
+        except MissingDataError:
             if node in self._files and (note := self._files[node].keep(str(node))):
                 self._on_note(note)
-            elif not self._by_ctl and (points := await risky_save_points(self._fleet, node, error)):
-                self._on_note(await suspend_saves(self._fleet, node, points))
             raise
 
     async def _loaded_info(self, node: Address, timeout_s: float) -> Mapping[str, str]:

@@ -33,9 +33,6 @@ from ctl.execute.former_state import (
     require_latest_file,
     require_same_data,
     restore_users,
-    resume_saves,
-    risky_save_points,
-    suspend_saves,
 )
 from ctl.execute.gather import gather_only, pause_after
 from ctl.execute.local import cluster as local
@@ -84,7 +81,6 @@ from ctl.text import listed
 
 SYNCS_MAX = 3
 """How many full syncs a replica may start before it counts as failed."""
-_SUSPENDED = "ctl_suspended_save"  # added to a recorded INFO
 
 
 class OtherNodeExitedError(CtlError):
@@ -211,7 +207,7 @@ class _NodeUpgrade:
             await self._require_data(view, former, await self._settings(member))
         except MissingDataError as error:
             if not (note := await trio.to_thread.run_sync(files.keep, self._name)):
-                await self._stop_for(error, view, former)
+                self._stop_for(error, view, former)
             self._context.note(note)
             await self._forget(view, former)
             raise
@@ -235,15 +231,10 @@ class _NodeUpgrade:
         self._context.record_settings(None)
         await delete_marker(self._context.fleet, [view.address], former.marker)
 
-    async def _stop_for(self, error: MissingDataError, view: NodeView, former: FormerSettings) -> NoReturn:
-        """Also keeps later runs from restarting this process, and a remote one from saving over its data."""
-        fleet, hint = self._context.fleet, f"{error.hint} Add --accept-data unless you have restarted it."
-        points = "" if self._step.server else await risky_save_points(fleet, view.address, error)
-        info = {**former.info, _SUSPENDED: points}
-        self._record(former._replace(info=info, failed_run_id=view.info.get("run_id", "")))
-        if points:
-            hint += f" {await suspend_saves(fleet, view.address, points)}"
-        raise CtlError(error.text, hint) from error
+    def _stop_for(self, error: MissingDataError, view: NodeView, former: FormerSettings) -> NoReturn:
+        """Also keeps later runs from restarting this process."""
+        self._record(former._replace(failed_run_id=view.info.get("run_id", "")))
+        raise CtlError(error.text, f"{error.hint} Add --accept-data unless you have restarted it.") from error
 
     def _record(self, former: FormerSettings) -> None:
         public = {name: value for name, value in former.values.items() if not SECRET.fullmatch(name)}
@@ -260,7 +251,6 @@ class _NodeUpgrade:
             await self._check_settings(former, snapshot)
         elif self._context.accept_data:
             self._is_accepted = True
-            await resume_saves(self._context.fleet, view.address, former.info.get(_SUSPENDED, ""))
             await self._forget(view, former)
         else:
             raise CtlError(
@@ -539,7 +529,7 @@ class _NodeUpgrade:
             if is_alone:
                 await self._require_data(member.view, former, now, was_limited=was_limited)
         except MissingDataError as error:
-            await self._stop_for(error, member.view, former)
+            self._stop_for(error, member.view, former)
         await self._forget(member.view, former)
 
     async def _settings(self, member: Member) -> dict[str, str]:

@@ -85,7 +85,7 @@ def test_a_node_that_has_evicted_is_not_restarted_again(
     home, where = ctl.directory / str(port), (f"--addr=127.0.0.1:{port}", "--yes")
     monkeypatch.setattr("ctl.execute.upgrade.prevent_evictions", AsyncMock(return_value=False))  # too late
     assert "has evicted keys" in upgrade(f"$(mkdir {tmp_path}/once && echo {SMALL})")
-    assert send(port, "CONFIG SET maxmemory 0 maxmemory-policy noeviction", "CONFIG GET save")[1] == ""
+    assert send(port, "CONFIG SET maxmemory 0 maxmemory-policy noeviction", "CONFIG GET save")[1]
     for verb in ("resume", "rollback"):
         assert "--accept-data" in ctl(verb, *where, status=1)
     if remedy == "import":
@@ -97,7 +97,6 @@ def test_a_node_that_has_evicted_is_not_restarted_again(
         wait_until(lambda: send(port, "EXISTS large"), not_yet=(RedisError,))
         ctl("resume", *where)
     assert send(port, "EXISTS large")
-    assert send(port, "CONFIG GET save")[1]
 
 
 @pytest.mark.parametrize("ttl", ["PERSIST a", "EXPIRE a 86400"])
@@ -178,16 +177,6 @@ def test_data_that_cannot_be_checked_must_be_accepted(
     again = (verb, f"--addr=127.0.0.1:{port}", "--yes")
     assert "--accept-data" in ctl(*again, status=1)
     ctl(*again, "--accept-data")
-
-
-def test_a_node_does_not_save_over_the_snapshot_that_it_has_ignored(
-    ctl: Any, upgrade: Upgrade, port: int
-) -> None:
-    assert "CONFIG SET save '1 1'" in upgrade("--appendonly yes --save 1 1")
-    assert send(port, "CONFIG GET save")[1] == ""
-    subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN"], check=True)
-    subprocess.run([program(SERVER), ctl.directory / f"{port}/node.conf", "--daemonize", "yes"], check=True)
-    wait_until(lambda: send(port, "EXISTS a"), not_yet=(RedisError,))
 
 
 @pytest.mark.parametrize("is_old", [False, True])
