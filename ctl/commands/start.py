@@ -9,7 +9,6 @@ import click
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, finished_cluster, json_option, run
 from ctl.errors import CtlError
-from ctl.execute.full_disks import require_surviving_others
 from ctl.execute.local.start import REPLACE_HINT, obstacles, start_nodes
 from ctl.execute.missed_rotation import require_rotated
 from ctl.render import json_output
@@ -36,7 +35,6 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
     skipped = obstacles(cluster)
     if nodes and (lost := [node for node in wanted if node.port in skipped]):
         raise CtlError(f"cannot start node {lost[0].port}: {skipped[lost[0].port]}", REPLACE_HINT)
-    run(lambda: require_surviving_others(cluster, wanted))
     with progress_with_notes(quiet=as_json) as (on_event, notes):
         snapshot = run(
             lambda: start_nodes(cluster, wanted, on_event, timeout_s=timeout, check=require_rotated)

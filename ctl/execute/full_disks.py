@@ -39,19 +39,18 @@ async def require_surviving_copies(
 ) -> None:
     """Raises PlanError if such a change would end every running node that keeps some shard's keys.
 
-    The nodes at the `stopped` ports get to save first.
+    `stopped` has the ports of nodes that save and exit first. Only a primary's file then has all writes.
     """
     primaries = () if snapshot.has_sentinels else snapshot.slot_owners
     leaving = {step.node for step in steps if isinstance(step, Leave | Attach)}
+    absent = {view.myself.node_id for view in snapshot.views if view.address.port in stopped}
+    leaving |= absent
     shards = (
         _with_keys([primary, *(m for m in snapshot.replicas_of(primary.node_id) if m.node_id not in leaving)])
         for primary in primaries
+        if primary.node_id not in absent
     )
-    others = {
-        copies[0]: copies[1:]
-        for copies in shards
-        if any(m.view and m.view.address.port not in stopped for m in copies)
-    }
+    others = {copies[0]: copies[1:] for copies in shards if copies}
     for first in await _unable_to_save(fleet, others):
         if await _unable_to_save(fleet, others[first]) == others[first]:
             names = listed(member.name for member in (first, *others[first]))

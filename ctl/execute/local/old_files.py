@@ -37,6 +37,7 @@ from typing import NamedTuple
 from ctl.errors import CtlError
 from ctl.execute.aof import cannot_append, lacks_aof
 from ctl.execute.fleet import Fleet, concurrently
+from ctl.execute.full_disks import require_surviving_others
 from ctl.execute.local.baseline import is_edited
 from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own, load
 from ctl.execute.local.node_files import (
@@ -103,6 +104,7 @@ async def protect_replicas(
     unattended: bool = False,
 ) -> None:
     """Keeps the data that the start of `nodes` may overwrite. Raises CtlError, as `require_current_files`."""
+    await require_surviving_others(cluster, nodes)
     demoted = await _require_current_sentinels(cluster, nodes, fleet)
     undecided = await require_current_files(cluster, nodes, fleet, unattended=unattended)
     overtaken = [node for node in nodes if await _is_overtaken(cluster, node, nodes, fleet)]

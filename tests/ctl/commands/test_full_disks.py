@@ -32,6 +32,7 @@ def test_changes_wait_for_a_copy_that_would_survive(
     prevent_new_files(port, tmp_path / "gone")
     ctl("add-node", "--replica-of", str(port), "--out", str(plan))
     assert "cannot write nodes.conf" in ctl("remove-node", str(port + 1), "--yes", status=1)
+    assert "cannot write nodes.conf" in ctl("stop", str(port + 1), status=1)
     prevent_new_files(port + 1, tmp_path / "gone")
     for line in (
         f"failover {port + 1}",
