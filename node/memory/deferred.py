@@ -159,12 +159,15 @@ class DeferredSurplus:
 
     A value's size depends on its history, so equal data may differ in size. The surplus is deferred as
     far as that leaves the copy the room that the original had, up to `_ROOM_SHARE`. Once the copy is on its
-    own, the surplus only shrinks: freed memory pays for it before it makes further room.
+    own, the allowance (`most_bytes`) only shrinks. It outlasts deletions, since the same data may be written
+    again, and nothing tells whether the deleted keys had any of the surplus.
     """
 
     def __init__(self) -> None:
         self._original = DataUsage(0, 0, 0)
-        self.size_bytes = self.most_bytes = self._needed_bytes = 0
+        self.size_bytes = self.most_bytes = self._needed_bytes = self._own_key_bytes = 0
+        self.is_settled = False  # for the present original and limit
+        self.repacked_bytes = 0  # freed since the last `settle`
 
     def _key_bytes(self, own: DataUsage) -> int:
         """Includes the objects beyond the original's, since modules' values consist of them."""
@@ -174,7 +177,7 @@ class DeferredSurplus:
         """Both must describe the same data. Our keys' size may be too high by `error_bytes`, or lack
         `_WARM_BYTES`. Within those bounds the original's surplus stands, or every restart would shift it.
         """
-        self._original = original
+        self._original, self.is_settled = original, False
         size_bytes = self._key_bytes(own) - original.key_bytes
         missing_bytes = original.surplus_bytes - size_bytes
         if error_bytes and not original.surplus_bytes and size_bytes > _WARM_BYTES:
@@ -198,12 +201,13 @@ class DeferredSurplus:
         other_bytes = min(other_bytes, max(limit_bytes - own.key_bytes, 0))
         return own._replace(other_bytes=other_bytes, object_bytes=object_bytes)
 
-    def fit(self, own: DataUsage, limit_bytes: int, margin_bytes: int) -> None:
+    def fit(self, own: DataUsage, limit_bytes: int, margin_bytes: int, incoming_bytes: int = 0) -> None:
         """Eviction frees `margin_bytes` beyond the limit, and that must remain room for writes."""
         usable_bytes = limit_bytes - self._original.other_bytes
         room_bytes = min(usable_bytes - self._original.key_bytes, int(_ROOM_SHARE * limit_bytes))
-        over_bytes = self._key_bytes(own) - usable_bytes
-        wanted_bytes = max(over_bytes + max(room_bytes, 2 * margin_bytes), 0)
+        self._own_key_bytes = self._key_bytes(own)
+        over_bytes = self._own_key_bytes - usable_bytes
+        wanted_bytes = max(over_bytes + max(room_bytes, incoming_bytes + 2 * margin_bytes), 0)
         has_fitted = room_bytes >= -_HOVER_SHARE * limit_bytes
         self._needed_bytes = min(wanted_bytes, self.most_bytes) if has_fitted else 0
         if self._needed_bytes and over_bytes > 0 and not has_spare_memory():
@@ -212,8 +216,12 @@ class DeferredSurplus:
             self.size_bytes = self._needed_bytes
 
     def settle(self) -> None:
-        """Call after `fit`. Gives up the part that it has found unnecessary."""
-        self.most_bytes = self._needed_bytes
+        """Call after `fit`. First gives up the part that it has found unnecessary, and later the part that
+        has been repacked, or exceeds all the keys that are left.
+        """
+        kept_bytes = min(self.most_bytes - max(self.repacked_bytes, 0), self._own_key_bytes)
+        self.most_bytes = max(self._needed_bytes, kept_bytes if self.is_settled else 0)
+        self.is_settled, self.repacked_bytes = True, 0
 
     def count(self, size_bytes: int) -> None:
         self.most_bytes = max(self.most_bytes - max(size_bytes, 0), 0)

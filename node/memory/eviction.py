@@ -251,6 +251,7 @@ class Eviction:
             self._entries.count_all()
             if self._replication.is_primary:
                 self._surplus.count_all()
+        self._surplus.is_settled &= limit_bytes == self._limit_bytes
         self._set_limit(limit_bytes)
         self._fit_surplus()
         if limit_bytes and (used_bytes := self._watch.measure().used_bytes) > limit_bytes:
@@ -321,11 +322,12 @@ class Eviction:
             self._surplus.compare(self._usage(self.not_counted_bytes()), original, loader_bytes)
             self._fit_surplus()
 
-    def _fit_surplus(self) -> None:
+    def _fit_surplus(self, incoming_bytes: int = 0) -> None:
         """Queries and snapshots count here, since their estimates must not pass for freed memory."""
         if self._surplus.most_bytes:
             usage = self._usage(self._lasting_bytes() - self._queries.charged_bytes)
-            self._surplus.fit(usage, self._limit_bytes, self._margin_bytes if self._evicts else 0)
+            margin_bytes = self._margin_bytes if self._evicts else 0
+            self._surplus.fit(usage, self._limit_bytes, margin_bytes, incoming_bytes)
 
     def settle_surplus(self) -> None:
         """Called every second. Only a fresh measurement with complete indexes shows what has been freed."""
@@ -334,6 +336,7 @@ class Eviction:
         if self._is_own_data() and not self._indexes.is_indexing():
             self._watch.measure()
             self._fit_surplus()
+            self._surplus.is_settled &= any(each.count for each in self._databases)
             self._surplus.settle()
 
     def _data_bytes(self) -> int:
@@ -428,7 +431,7 @@ class Eviction:
         if not self._limit_bytes:
             return
         self._uses.count_some()
-        self._fit_surplus()
+        self._fit_surplus(incoming_bytes)
         if self._is_new_copy and self.is_allowed():
             self._settle_copy()
         deferred_bytes = self._surplus.size_bytes  # compression may yet make room for them
@@ -536,7 +539,7 @@ class Eviction:
             return None
         if self._is_new_copy or self._compaction or self._repacking or self._counted_dead_bytes():
             return None
-        is_deferring = self._entries.is_growing or self._entries.size_bytes or self._surplus.size_bytes
+        is_deferring = self._entries.is_growing or self._entries.size_bytes or self._surplus.most_bytes
         if is_deferring or self._indexes.dropped_bytes():
             return None
         if self._has_imported_keys() or time.monotonic() < self._spared_until_s or self._waits_for_snapshot():
@@ -640,11 +643,13 @@ class Eviction:
 
     def _repack_some(self) -> bool:
         """Returns whether more is left. The first excess begins the work, and `relieve` continues it."""
+        before_bytes = counted_bytes()
         if self._repacking is not None and next(self._repacking, False):
             self._compression.is_repacking = True
             self._go_on_soon()
         else:
             self._end_repacking()
+        self._surplus.repacked_bytes += before_bytes - counted_bytes()
         return self._compression.is_repacking
 
     def _repack_replica(self, over_bytes: int) -> None:

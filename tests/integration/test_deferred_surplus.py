@@ -124,6 +124,18 @@ def test_restarts_from_the_aof_keep_the_room_and_add_none(promoted: Node) -> Non
     assert keys[-1] - keys[0] < 300
 
 
+@pytest.mark.parametrize("batch", [10, 5000])
+def test_deleted_data_fit_again(promoted: Node, batch: int) -> None:
+    client = connect(promoted)
+    names = list(client.scan_iter(count=1000, _type="string"))[:8000]
+    client.delete(*names)
+    until_s = client.info()["uptime_in_seconds"] + 3
+    wait_until(lambda: client.info()["uptime_in_seconds"] >= until_s)
+    for at in range(0, len(names), batch):
+        client.mset(dict.fromkeys(names[at : at + batch], bytes(1000)))
+    assert_has_the_originals_room(client)
+
+
 def test_writes_bring_a_cache_back_to_its_limit_gradually(promoted: Node) -> None:
     client = connect(promoted)
     write(client, 0.08)
