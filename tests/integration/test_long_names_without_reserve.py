@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import socket
+from pathlib import Path
 
 import pytest
 
@@ -97,6 +99,37 @@ def test_it_leaves_an_index(node, call):
         call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "20mb")
         wait_until(lambda: call("DBSIZE") == 0)
         assert call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [0]
+
+
+def test_a_primary_drops_its_index_with_the_documents(node, call):
+    """Shoal itself would send a DEL for each."""
+    call("FT.CREATE", "i", "PREFIX", 1, "{a}", "SCHEMA", "f", "TAG")
+    call("FT.CREATE", "all", "SCHEMA", "f", "TAG")
+    for key in (NAME, "{a}", "other"):
+        call("HSETEX", key, "EX", 1000, "FIELDS", 1, "f", 1)
+        call("EXPIRE", key, 1000)
+    call("SAVE")
+    snapshot = Path(call("CONFIG", "GET", "dir")[1].decode(), "dump.rdb").read_bytes()
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        call("REPLICAOF", *server.getsockname())
+        with server.accept()[0] as primary, primary.makefile("rb") as lines:
+            replies = {b"PING": b"+PONG\r\n", b"REPLCONF": b"+OK\r\n"}
+            while (line := next(lines).strip()) != b"PSYNC":
+                primary.sendall(replies.get(line, b""))
+            primary.sendall(b"+FULLRESYNC %b 0\r\n$%d\r\n%b" % (b"a" * 40, len(snapshot), snapshot))
+            wait_until(lambda: b"master_link_status:up" in call("INFO", "replication"))
+            assert call("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [2]
+            assert call("FT.SEARCH", "all", "*", "LIMIT", 0, 0) == [3]
+            call("CONFIG", "SET", "appendonly", "yes")
+            wait_until(lambda: aof_bytes(call) > MB)
+            with room(node):
+                primary.sendall(b"*3\r\n$12\r\nFT.DROPINDEX\r\n$1\r\ni\r\n$2\r\nDD\r\n")
+                wait_until(lambda: call("FT._LIST") == [b"all"])
+                assert b"keys=1,expires=1" in call("INFO", "keyspace")
+            assert call("FT.SEARCH", "all", "*", "NOCONTENT") == [1, b"other"]
+    call("REPLICAOF", "NO", "ONE")
+    assert call("DEBUG", "LOADAOF") == b"OK"
+    assert call("KEYS", "*") == [b"other"]
 
 
 def test_a_new_index_leaves_it_out(node, call):

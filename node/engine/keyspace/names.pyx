@@ -5,14 +5,16 @@ A list of all names can be larger than the keys themselves. It may not fit, and 
 """
 
 from cpython.buffer cimport PyBUF_READ
-from cpython.memoryview cimport PyMemoryView_FromMemory
+from cpython.memoryview cimport PyMemoryView_FromMemory, PyMemoryView_GET_BUFFER
 from libc.stdint cimport uint64_t
 
 from node.engine.core.long_names cimport can_copy
 from node.engine.core.memory cimport free
-from node.engine.core.records cimport key_bytes, key_of
-from node.engine.core.table cimport find_hashed, following, hash_of
+from node.engine.core.records cimport free_record, key_bytes, key_of
+from node.engine.core.table cimport find_hashed, following, hash_of, record_at, take
+from node.engine.keyspace.database cimport Keyspace
 from node.engine.keyspace.partition cimport Table
+from node.engine.keyspace.slots cimport table_at
 from node.engine.scan cimport Records, scan_table
 
 from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError
@@ -70,6 +72,19 @@ cdef list _rest(Table table, list left_out, on_uncopied):
         else:
             on_uncopied(PyMemoryView_FromMemory(<char*> key_of(record), size, PyBUF_READ))
     return names
+
+
+def free_uncopied(Keyspace db not None, name):
+    """Removes the key whose name is this memoryview or bytes, if it exists. Records no change."""
+    cdef const char* start = <const char*> <bytes> name if type(name) is bytes else <const char*> PyMemoryView_GET_BUFFER(name).buf
+    cdef size_t size = len(name)
+    cdef uint64_t hashed = hash_of(start, size)
+    cdef int slot = db.slot_for(start, size)
+    cdef uint64_t* entry = db.entry_of(start, size, slot, hashed)
+    if entry != NULL:
+        db.unindex(record_at(entry), slot, hashed)
+        free_record(take(table_at(db.slots, slot), start, size, hashed))
+        db.count -= 1
 
 
 def name_bytes(Table table not None):

@@ -22,7 +22,7 @@ from node.formats.rdb.search_commands import check_done_before, ordinary_command
 from node.resp.encode import OK
 from node.search.catalog.catalog import INDEX, CatalogEntry
 from node.search.catalog.definitions import parse_definition
-from node.search.catalog.deleting import BatchQuery, DeletionProgress
+from node.search.catalog.deleting import BatchQuery, DeletionProgress, delete_unnamed
 from node.search.catalog.edits import COMMANDS, Edit, Editor, schema_named
 from node.search.service import Search
 
@@ -116,7 +116,14 @@ class DefinitionChange:
         if deletes:
             self._check_deleting()
             index = search.find(client, self._name, self._argv[1])
-            keys, are_last = search.deletions.next_keys(client, index)
+            try:
+                keys, are_last = search.deletions.next_keys(client, index)
+            except CommandError:
+                if not client.from_primary:
+                    raise
+                delete_unnamed(client, index)  # a replay cannot be refused; it is propagated as it came
+                search.open_catalog().merge(edit.entries, scans=edit.scans or client.is_loader)
+                return edit.reply
             commands = [[b"DEL", key] for key in keys if client.remove(key) is not None]
             for _, key in commands:
                 client.changed(EventClass.GENERIC, b"del", key)

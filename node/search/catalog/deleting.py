@@ -18,7 +18,9 @@ from node.base.timers import Timers
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.client.registry import Clients
+from node.dataset.changes import EventClass
 from node.dataset.database import can_list
+from node.engine.keyspace.names import free_uncopied
 from node.fanout.query import KeyScope, OldNodeError, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import OK
@@ -78,8 +80,7 @@ class Deletions:
         request, progress = self._running.pop(client, (0, None))
         if not client.may_block or client.from_primary:
             at_once(index.scanned())
-            if not (client.from_primary or client.is_loader):
-                _check_memory(index)
+            _check_memory(index)
             return _copied(index.documents.keys_in(_ALL_SLOTS, 0, _NUMBERS) or []), True
         if progress is None or request != client.total_commands:  # an error has ended the earlier one
             self._running = {other: each for other, each in self._running.items() if not other.closing}
@@ -133,6 +134,17 @@ class BatchQuery:
             parts = [(keys, 0, 0) for keys in (yield from shards.ask())]
         self._progress.advance([_Batch(*part) for part in parts])
         return OK
+
+
+def delete_unnamed(client: Client, index: Index) -> None:
+    """Deletes all documents without a list of their names, and signals a change of the whole database."""
+    db, start = client.db, 0
+    while count := index.documents.batch_size(start, BATCH_KEYS, _BATCH_BYTES):
+        for key in index.documents.keys_in(_ALL_SLOTS, start, count) or []:
+            free_uncopied(db, key)
+        start += count
+    db.slots_replaced(None)
+    client.changes.log.append((EventClass.DATABASE, b"", b"", db.index))
 
 
 def _check_memory(index: Index) -> None:
