@@ -25,47 +25,27 @@ from node.client.guard cimport LATEST, NO_ACCESS, READS, WRITES
 from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
 from node.client.modes cimport NO_SLOT, Kind, free_transaction, requests_of
 from node.client.output cimport CHUNK_BYTES_MAX, UNREAD_BYTES, Output, append_output, count_chunks, move_output
+from node.client.output_room cimport SHORT_OUTPUT_BYTES, count_output, has_output_room, too_large_reply
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
 from node.engine.core.long_names cimport can_copy
 from node.registry.command cimport READONLY, Command
 
-from node.engine.core.memory import exempt_bytes
 from node.resp.encode import RESP2, RESP3
 
 cdef enum:
     LONG_PUSH_BYTES = 16384  # the output limit is checked at once for such a message; else when it is sent
-    SHORT_OUTPUT_BYTES = 512  # never refused
-    CHECK_EVERY_BYTES = 1 << 20
-    GRACE_BYTES = 4 << 20  # by which all output may still grow once memory is short
-
-cdef const char* _TOO_LARGE = b"-OOM the command was executed, but its reply is too large\r\n"
-cdef size_t _unchecked_bytes = 0
-cdef int64_t _least_exempt_bytes = INT64_MAX  # since memory became short
 
 
 cdef bint _has_room(Client client, size_t size) noexcept nogil:
     """Whether a push or an answer fits. One write may queue a copy for each of many clients, so their sum is checked."""
-    global _unchecked_bytes, _least_exempt_bytes
     cdef const Output* output = &client.held.output if client.is_holding() else &client.output
-    cdef int64_t now_bytes
     assert_node_locked()
     if output.size + size <= SHORT_OUTPUT_BYTES or (output.last != NULL and output.last.end + size <= output.last.capacity):
         return True
-    _unchecked_bytes += size + min(output.size, <size_t> CHUNK_BYTES_MAX)  # a new chunk is as large as the queue
-    if _unchecked_bytes < CHECK_EVERY_BYTES:
-        return True
-    if can_allocate(size + CHECK_EVERY_BYTES):
-        _least_exempt_bytes = INT64_MAX
-    else:
-        with gil:
-            now_bytes = exempt_bytes()
-        _least_exempt_bytes = min(_least_exempt_bytes, now_bytes)
-        if <size_t> (now_bytes - _least_exempt_bytes) + size > GRACE_BYTES:
-            return False
-    _unchecked_bytes = 0
-    return True
+    count_output(size + min(output.size, <size_t> CHUNK_BYTES_MAX))  # a new chunk is as large as the queue
+    return has_output_room(size)
 
 
 cdef class ClientLoop:
@@ -391,8 +371,8 @@ cdef class Client:
     cdef void answer(self, const char* reply, size_t size) noexcept nogil:
         """Queues the reply to the request that blocked the client. Only a read's is refused, since a pop cannot be repeated."""
         cdef bint is_read = self.command != NULL and (<Command> self.command).flags & READONLY != 0
-        if is_read and size > SHORT_OUTPUT_BYTES and not _has_room(self, size):
-            reply, size = _TOO_LARGE, strlen(_TOO_LARGE)
+        if size > SHORT_OUTPUT_BYTES and not _has_room(self, size) and is_read:  # a write's counts too
+            reply, size = too_large_reply(), strlen(too_large_reply())
         if self.admits_answer(size, size and reply[0] == c"-"):
             self.write(reply, size)
 

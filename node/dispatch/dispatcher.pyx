@@ -16,6 +16,7 @@ node's lock only for steps that touch what all threads share. Services know only
 
 cimport cython
 from libc.stdint cimport int64_t
+from libc.string cimport strlen
 
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport list_item, list_len, raise_pending
@@ -24,6 +25,7 @@ from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY, SNAPSHOTTING
 from node.client.blocks cimport Block
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
+from node.client.output_room cimport SHORT_REPLIES_BYTES, has_output_room, too_large_reply
 from node.client.queue cimport enqueue, has_items
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
@@ -259,6 +261,8 @@ cdef class Dispatcher(CallStack):
         elif verdict == ADMITTED:
             is_held = self.checks.state.flags & DURABLE and may_write(call)
             self.run(call)
+            if call.reply_end() > SHORT_REPLIES_BYTES and not has_output_room(0):
+                _refuse_read(call, start, end)
             if self.effects.guard.is_on and not was_guarded and client.shown_offset != NO_OFFSET:  # during a long script
                 self.effects.mark(ALL_SLOTS)
                 client.shown_offset = LATEST
@@ -677,3 +681,11 @@ cdef int _apply_restore(Dispatcher dispatcher, Call call) except -1 nogil:
         with gil:
             dispatcher.checks.deps.eviction.follow_restore(size_bytes)
     return 0
+
+
+cdef void _refuse_read(Call call, size_t start, size_t end) noexcept nogil:
+    """Replaces a read's reply with an error, if that is shorter. `start` and `end` are `out_bytes` and `reply_end` before it."""
+    cdef size_t size = strlen(too_large_reply())
+    if call.command.flags & READONLY and call.client.is_connected and call.reply_end() > end + size:
+        call.drop_reply(start)
+        call.reply(too_large_reply(), size)

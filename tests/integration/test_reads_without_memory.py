@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import socket
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -350,3 +352,59 @@ def test_a_prompt_subscriber_stays_while_memory_is_short(node, call):
         for _ in range(300):
             call("PUBLISH", "c", message)
             assert subscriber.reply()[-1] == message
+
+
+@pytest.mark.parametrize("size", [200_000, 900_000, 3 * MB])
+def test_an_entry_stays_new_for_the_groups_whose_copies_do_not_fit(node, call, size):
+    readers, entry = [node.connect() for _ in range(180 * MB // max(size, MB // 2))], [b"f", b"x" * size]
+    for group, reader in enumerate(readers):
+        call("XGROUP", "CREATE", "k", group, 0, "MKSTREAM")
+        reader.socket.sendall(b"XREADGROUP GROUP %d c BLOCK 0 NOACK STREAMS k >\r\n" % group)
+    wait_until(lambda: b"blocked_clients:%d" % len(readers) in call("INFO", "clients"))
+    with room_of(node.process.pid, 40 * MB):
+        assert call("XADD", "k", 1, *entry) == b"1-0"
+    for group, reader in enumerate(readers):
+        if not isinstance(reply := reader.reply(), list):
+            assert str(reply).startswith("OOM")
+            reply = call("XREADGROUP", "GROUP", group, "c", "STREAMS", "k", ">")
+        assert reply == [[b"k", [[b"1-0", entry]]]]
+
+
+@pytest.mark.parametrize(("size", "count"), [(900_000, 1), (200_000, 1), (2000, 100)])
+def test_the_replies_of_many_clients_add_up_and_writes_keep_theirs(ready_node, size, count):
+    node = ready_node("--save", "", "--appendonly", "yes")  # replies wait for the end of the turn
+    call, job = node.connect().call, b"j" * 5000
+    clients = [node.connect() for _ in range(300)]
+    call("RPUSH", "k", *["x" * 1000] * (size // 1000))
+    for client in clients:
+        client.call("RPUSH", "jobs", job)
+    call("CLIENT", "PAUSE", 100_000, "WRITE")
+    for client in clients:
+        client.socket.sendall(b"LPOP jobs\r\n" + b"LRANGE k 0 -1\r\n" * count)
+    wait_until(lambda: b"blocked_clients:300" in call("INFO", "clients"))
+    with room_of(node.process.pid, 30 * MB):
+        call("CLIENT", "UNPAUSE")
+        for client in clients:
+            assert client.reply() == job
+            for _ in range(count):
+                assert isinstance(reply := client.reply(), list) or str(reply).startswith("OOM")
+        assert len(call("LRANGE", "k", 0, -1)) == size // 1000
+
+
+def test_clients_that_never_read_their_short_replies_are_closed(ready_node, tmp_path):
+    path = str(tmp_path / "s")  # the kernel buffers far less than for TCP
+    node = ready_node("--save", "", "--unixsocket", path)
+    call = node.connect().call
+    call("SET", "k", "x" * 50)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(400)]
+        for client in clients:
+            client.connect(path)
+        with room_of(node.process.pid, 30 * MB):
+            for client in clients * 14:
+                with suppress(ConnectionError):
+                    client.sendall(b"GET k\r\n" * 500)
+                assert call("PING") == b"PONG"
+            assert b"connected_clients:401" not in call("INFO", "clients")
+            stack.close()
+            wait_until(lambda: call("MGET", *["k"] * 100) == [b"x" * 50] * 100)
