@@ -14,7 +14,7 @@ from node.registry import args
 from node.registry.spec import NO_AUTH, NOSCRIPT, SKIP_MONITOR, SKIP_SLOWLOG, STALE, Route, Trait, command
 from node.resp.encode import array, bulk, bulks, integer
 
-_UNCHECKED_KEYS = 10_000
+_UNCHECKED_KEYS = 1000  # many clients may ask at once
 _BYTES_PER_KEY = 4 * 14  # copies of an encoded digest
 
 

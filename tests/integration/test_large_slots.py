@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
 import redis
 
@@ -26,7 +28,7 @@ class Shards:
             2, config, node_config=[{}, {"cluster-proxy-port": proxy_port}]
         ).nodes
         self.client, self.other = redis_client(self.node, protocol=2), redis_client(self.peer, protocol=2)
-        self.proxy = redis.Redis("127.0.0.1", proxy_port)
+        self.proxy = redis.Redis("127.0.0.1", proxy_port, max_connections=300, socket_timeout=60)
         self.call = self.client.execute_command
 
     def fill(self, count: int = COUNT, name_bytes: int = 1000) -> None:
@@ -37,9 +39,9 @@ class Shards:
         self.other.execute_command("CLUSTER", "SETSLOT", SLOT, "IMPORTING", self.node.node_id)
         self.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", self.peer.node_id)
 
-    def short_of_memory(self):
+    def short_of_memory(self, room_mb: int = 40):
         self.client.memory_purge()
-        return room_of(self.client.info()["process_id"], 40 * MB)
+        return room_of(self.client.info()["process_id"], room_mb * MB)
 
 
 @pytest.fixture
@@ -97,3 +99,20 @@ def test_comparing_old_keys_evicts_none(shards):
 
         wait_until(are_compared)
         assert client.dbsize() == COUNT
+
+
+@pytest.mark.parametrize("request_", ["DBSIZE", "KEYS *", "SCAN 0 COUNT 1000000", "RANDOMKEY"])
+@pytest.mark.parametrize(("count", "clients", "room_mb"), [(300_000, 30, 110), (30_000, 200, 40)])
+def test_many_requests_for_all_keys_at_once(shards, request_, count, clients, room_mb):
+    shards.fill(count, 10)
+    if "SCAN" not in request_:  # it would wait for the slot
+        shards.open_slot()
+    connections = [shards.proxy.connection_pool.get_connection() for _ in range(clients)]
+    with shards.short_of_memory(room_mb):
+        for connection in connections:
+            connection.send_command(request_.replace("SCAN 0", f"SCAN {SLOT}"))
+        for connection in connections:
+            with suppress(redis.OutOfMemoryError, redis.ConnectionError):  # see docs/memory.md
+                reply = connection.read_response()
+                assert reply == count if request_ == "DBSIZE" else reply
+        assert shards.client.dbsize() == count

@@ -145,7 +145,8 @@ class _Sweep:
         if is_fenced := link in self._fenced:
             self._fenced.remove(link)
             requests.append(cluster.pool.requests.unfence)
-        replies = await link.call(b"".join(requests), len(requests)) if requests else [OK]
+        is_read = not cluster.is_write
+        replies = await link.call(b"".join(requests), len(requests), is_read=is_read) if requests else [OK]
         if replies is None:
             raise NoLinkError(UNKNOWN if cluster.is_write and self._requests else None)
         checked([reply for reply in replies if reply != self._harmless])

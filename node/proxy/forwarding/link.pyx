@@ -22,6 +22,7 @@ from node.base.parallel cimport is_parallel
 from node.client.client cimport READABLE
 from node.client.held cimport backlog_of, is_next, release_held
 from node.client.output cimport append_output, share_output
+from node.client.output_room cimport count_output, has_output_room
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.engine.core.blob cimport SHARED_BYTES_MIN, exempt_copy, new_blob, release_blob
 from node.engine.core.buffer cimport append, close, exempt_buffer
@@ -113,10 +114,13 @@ cdef class Link(Client):
         if self.is_connected:
             share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
 
-    def ask(self, bytes requests not None, int reply_count, callback not None):
-        """Sends requests. `callback` gets the list of replies, or None if the link is lost first. The link must be connected."""
+    def ask(self, bytes requests not None, int reply_count, callback not None, bint is_read=False):
+        """Sends requests. `callback` gets the list of replies, or None if the link is lost first. The link must be connected.
+
+        `is_read`: they can be repeated, so an error may replace any long reply while memory is short.
+        """
         cdef Sent* sent = new_sent()
-        sent.reply_count = reply_count
+        sent.reply_count, sent.is_write = reply_count, not is_read
         enqueue(&self._sent, sent)
         count_transit(&_transit_bytes, _sent_bytes(sent))
         if self._callbacks is None:
@@ -188,7 +192,11 @@ cdef class Link(Client):
         if sent != NULL and sent.place == NULL and order != NULL:
             total = (<ReplyOrder> order).gathered_bytes + size
             (<ReplyOrder> order).gathered_bytes = total
-        if sent != NULL and total % LARGE_BYTES < size and not self._has_room(sent, total):
+        count_output(size)
+        if sent != NULL and (
+            (total % LARGE_BYTES < size and not self._has_room(sent, total))
+            or (not sent.is_write and not _can_buffer(&self._frames, self._frame_at, size))
+        ):
             self._is_discarding, data, size = True, bytes_data(_TOO_LARGE), bytes_len(_TOO_LARGE)
             self._frames = Buffer(<char*> resized(self._frames.start, self._frame_at + size), self._frame_at, self._frame_at + size)
         if self.on_long_reply is None:  # else its owner accounts for the reply
@@ -292,7 +300,10 @@ cdef class Link(Client):
         return 0
 
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
-        cdef bytes frames = self._frames.start[:self._frames.size] if is_answered else None
+        cdef bytes frames = None
+        if is_answered:  # other links may have taken the memory since the last check
+            fits = sent.is_write or self._frames.size <= LARGE_BYTES or can_allocate(2 * self._frames.size)
+            frames = self._frames.start[:self._frames.size] if fits else _TOO_LARGE * sent.reply_count
         cdef void* order = _awaiting(self.origin)
         if self._frames.size > COUNTED_BYTES_MAX and self.on_long_reply is None and order != NULL:
             (<ReplyOrder> order).keep(self._frames.size)
@@ -306,6 +317,14 @@ cdef class Link(Client):
             self._callbacks.popleft()(replies)
             return 0
         return give_back(sent, replies)
+
+
+cdef inline bint _can_buffer(const Buffer* frames, size_t frame_at, size_t size) noexcept nogil:
+    """Whether the current frame may grow, given the replies of all other links and clients."""
+    if frames.size + size < max(frames.capacity, frame_at + SHARED_BYTES_MIN):
+        return True
+    count_output(frames.size // 2)  # the spare capacity that it gains
+    return has_output_room(frames.size // 2 + size)
 
 
 cdef inline Py_ssize_t _sent_bytes(const Sent* sent) noexcept nogil:

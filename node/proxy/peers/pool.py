@@ -64,7 +64,7 @@ class PoolLink(Link):
     was_ready = False
     is_native = False  # the other node knows it as a link, and takes Shoal's internal requests on it
 
-    async def call(self, requests: bytes, reply_count: int) -> list[bytes] | None:
+    async def call(self, requests: bytes, reply_count: int, *, is_read: bool = False) -> list[bytes] | None:
         """Sends requests and returns their replies; None if the link is lost before the last one."""
         if self.closing:
             return None if self.refusal is None else [self.refusal] * reply_count
@@ -74,7 +74,7 @@ class PoolLink(Link):
             outcome.append(replies)
             answered.set()
 
-        self.ask(requests, reply_count, take)
+        self.ask(requests, reply_count, take, is_read)
         self._awaited = answered
         try:
             await answered.wait()
