@@ -14,6 +14,7 @@ from gossip.slots import SlotSet
 
 GROUP_WITHIN_MS = 60_000
 """The longest pause between two shards: long enough to flush them by hand."""
+_AHEAD_INTERVALS = 2  # a checkpoint may fall between the shards of one flush
 
 
 @dataclass(slots=True)
@@ -23,7 +24,7 @@ class Flush:
     No shard had run it at `before`, and all had at `after`, which is None at the end of the log. `cuts` has
     each shard's position just before the command, by its node ID in `before`. It lacks the shards that were
     copied anew in between. `lost` are the shards where a failover has undone the command. `moved` are the
-    slots that changed shards in between.
+    slots that changed shards in between. No further shard joins one that `is_closed`.
     """
 
     command: str
@@ -35,6 +36,7 @@ class Flush:
     lost: set[str] = field(default_factory=set)
     cuts: dict[str, Position] = field(default_factory=dict)
     moved: SlotSet = field(default_factory=SlotSet)
+    is_closed: bool = False
 
     @property
     def empties_databases(self) -> bool:
@@ -114,11 +116,25 @@ class FlushGrouper:
 
     def __init__(self) -> None:
         self._open: deque[Flush] = deque()
+        self._ahead: deque[Interval] = deque()
 
     def add(self, interval: Interval) -> Iterator[Flush]:
         """Yields the flushes that no further shard can join."""
+        self._ahead.append(interval)
+        if len(self._ahead) > _AHEAD_INTERVALS:
+            yield from self._group(self._ahead.popleft())
+
+    def finish(self) -> list[Flush]:
+        ended: list[Flush] = []
+        while self._ahead:
+            ended += self._group(self._ahead.popleft())
+        return [*ended, *self._open]
+
+    def _group(self, interval: Interval) -> Iterator[Flush]:
         while self._open and not _is_recent(self._open[0], interval):
             yield self._open.popleft()
+        for later in (interval, *self._ahead):
+            self._close_repeated(interval.before.time_ms, later)
         for command in interval.commands:
             if slots := flushed_slots(command, interval):
                 flush = self._group_of(command, interval)
@@ -132,14 +148,20 @@ class FlushGrouper:
                 if state := dict(interval.streams.states(flush.before)).get(command.shard):
                     flush.cuts.setdefault(state.node_id, command.start)
 
-    def finish(self) -> list[Flush]:
-        return list(self._open)
+    def _close_repeated(self, now_ms: int, later: Interval) -> None:
+        """If a shard is flushed twice, the other shards belong with the command that is nearer in time."""
+        for command in filter(_is_database_flush, later.commands):
+            kind = command.name.decode().upper(), flushed_databases(command)
+            for flush in self._open:
+                if command.shard in flush.shards and (flush.command, flush.databases) == kind:
+                    pause_ms = now_ms - (flush.after or flush.before).time_ms
+                    flush.is_closed |= later.before.time_ms - now_ms < pause_ms
 
     def _group_of(self, command: LoggedCommand, interval: Interval) -> Flush:
         is_by_slot, databases = not _is_database_flush(command), flushed_databases(command)
         title = "FLUSHSLOT" if is_by_slot else command.name.decode().upper()
         for flush in self._open:
-            has_room = is_by_slot or command.shard not in flush.shards
+            has_room = is_by_slot or not (flush.is_closed or command.shard in flush.shards)
             if (
                 has_room
                 and (flush.command, flush.databases) == (title, databases)

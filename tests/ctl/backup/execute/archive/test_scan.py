@@ -125,6 +125,16 @@ def test_repeated_and_distant_flushes_are_separate(log):
     assert log.changes() == ["0 FLUSHDB"]
 
 
+@pytest.mark.parametrize("order", ["ab", "ba", "a|b", "b|a"])
+def test_a_flush_of_all_shards_does_not_complete_an_earlier_one(log, order):
+    log.write("a", "FLUSHALL")
+    log.checkpoint(1)
+    log.checkpoint(5)
+    for stream in order:
+        log.checkpoint(6) if stream == "|" else log.write(stream, "FLUSHALL")
+    assert [(each.before_ms, len(each.shards)) for each in log.flushes()] == [(0, 1), (5, 2)]
+
+
 def test_a_flush_does_not_change_a_key_that_is_known_to_be_gone(log):
     log.write("a", "DEL k", "FLUSHALL", "SET k 1", "FLUSHDB")
     log.checkpoint(1)
