@@ -16,7 +16,15 @@ from ctl.execute.settings import current_settings, require_accepted
 from ctl.plan.change import Change, Step
 from ctl.plan.durable import CONFIRMED, POLICY, setting_risks
 from ctl.plan.records import after_setting
-from ctl.plan.set_config import memory_risks, pairs_of, plan_set_config, risks_of, with_masterauth
+from ctl.plan.set_config import (
+    SNAPSHOT_PATH,
+    memory_risks,
+    pairs_of,
+    plan_set_config,
+    require_separate_files,
+    risks_of,
+    with_masterauth,
+)
 from ctl.plan.step_titles import shown_value
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
@@ -47,6 +55,8 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         steps: tuple[Step, ...] = plan_set_config(
             snapshot, values, current, rewrite=not no_rewrite, replaces_passwords=bool(replaced)
         )
+        if values.keys() & SNAPSHOT_PATH:
+            require_separate_files(snapshot, values, await current_settings(fleet, snapshot, SNAPSHOT_PATH))
         if steps:
             await require_accepted(fleet, snapshot, values)
         risks = risks_of(replaced, values.get("requirepass", "")) + memory_risks(snapshot, values)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
@@ -10,9 +11,10 @@ from ctl.plan.change import Configure
 from ctl.plan.passwords import hash_of
 from ctl.plan.sizes import parse_size, size
 from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
-from ctl.snapshot import ClusterSnapshot
+from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed
 
+SNAPSHOT_PATH = ("dir", "dbfilename")
 DEFAULT_USER = {"", "default"}
 """The values of masteruser with which a replica logs in as the default user."""
 
@@ -81,6 +83,25 @@ def memory_risks(snapshot: ClusterSnapshot, values: Mapping[str, str]) -> tuple[
         + ("evict keys at once. That cannot be undone." if node.evicts else "refuse writes.")
         for node in sorted(over, key=lambda each: (each.evicts, each.used_bytes))[-1:]
     )
+
+
+def require_separate_files(
+    snapshot: ClusterSnapshot, values: Mapping[str, str], current: Mapping[str, Mapping[str, str]]
+) -> None:
+    """Raises PlanError if two nodes of a host would come to share a snapshot. `current` has each node's
+    SNAPSHOT_PATH. Nodes whose paths are equal already must be in different containers.
+    """
+    taken: dict[tuple[str, str], Member] = {}
+    for member in snapshot.members:
+        if member.address and (old := current.get(member.node_id, {})).keys() == {*SNAPSHOT_PATH}:
+            parts = old["dir"], values.get("dir", ""), values.get("dbfilename", old["dbfilename"])
+            path = posixpath.normpath(posixpath.join(*parts))
+            first = taken.setdefault((member.address.host, path), member)
+            if current[first.node_id] != old:
+                raise PlanError(
+                    f"{first.name} and {member.name} would overwrite each other's {path}",
+                    "Give each node a path of its own in its configuration file.",
+                )
 
 
 def plan_set_config(

@@ -121,3 +121,11 @@ def test_a_file_that_is_included_after_the_start_takes_effect(
     ctl("stop")
     ctl("start")
     assert send(port, "CONFIG GET timeout")[1] == "500"
+
+
+def test_no_setting_gives_two_nodes_one_snapshot(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 0, "--node-option=enable-protected-configs=yes")
+    for shared in (str(tmp_path), ".."):
+        assert "overwrite each other's" in ctl("set-config", "dir", shared, "--yes", status=1)
+    assert send(port, "CONFIG GET dir")[1].endswith(str(port))
+    ctl("set-config", "dbfilename", "other.rdb", "--yes")
