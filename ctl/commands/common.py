@@ -103,14 +103,16 @@ class Verb(click.Command):
 
 
 def _for_this_cluster(ctx: click.Context, hint: str) -> str:
-    """Adds an explicit --addr or --dir to `resume` and `rollback` in a hint, to target the same cluster."""
-    for name, option in (("addr", "--addr"), ("directory", "--dir")):
+    """Adds an explicit --addr or --dir to the verbs in a hint, to target the same cluster."""
+    for name, option, verbs in (
+        ("addr", "--addr", ("resume", "rollback")),
+        ("directory", "--dir", ("resume", "rollback", "start", "destroy")),
+    ):
         value = ctx.params.get(name)
         if value and ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE:
             text = ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
-            return hint.replace(" resume`", f" resume {option} {shlex.quote(text)}`").replace(
-                " rollback`", f" rollback {option} {shlex.quote(text)}`"
-            )
+            for verb in verbs:
+                hint = hint.replace(f" {verb}`", f" {verb} {option} {shlex.quote(text)}`")
     return hint
 
 

@@ -7,10 +7,17 @@ default cluster, or it takes the `y` out of `-sync` as --yes. So the two kinds a
 
 from __future__ import annotations
 
+import re
+
 import click
 
 from ctl.commands.common import Verb
 from ctl.commands.option_names import meant_options
+
+_is_foreign_option = re.compile(
+    r"--(dry([-_]?run)?|out|db|database|directory|nodes?|cluster|context|socket|sentinel)|-[np]\d+"
+).fullmatch
+"""What other verbs and tools take to choose where a command runs, or whether it does."""
 
 
 class PassthroughVerb(Verb):
@@ -43,9 +50,12 @@ class PassthroughVerb(Verb):
                     options.append(value)
             elif argument.startswith("-") and not passed:
                 options.append(argument)  # click reports the unknown option
-            elif (meant := meant_options(name, self)) and not ctx.resilient_parsing:
+            elif not ctx.resilient_parsing and (
+                (meant := meant_options(name, self)) or _is_foreign_option(name)
+            ):
+                remedy = f"write {meant[0]}" if meant else "see --help for those of this verb"
                 raise click.UsageError(
-                    f"{name} looks like an option: write {meant[0]}, or put -- before it to pass it on", ctx
+                    f"{name} looks like an option: {remedy}, or put -- before it to pass it on", ctx
                 )
             else:
                 passed.append(argument)

@@ -23,3 +23,4 @@ class Spec:
     witnesses: tuple[Address, ...] = ()
     grace_period_s: float = 60.0
     rebalance: Literal["off", "load", "memory"] = "off"
+    has_empty_pool: bool = False  # `nodes` is there, but lists none

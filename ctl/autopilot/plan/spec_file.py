@@ -101,7 +101,7 @@ def _spec_of(values: Mapping[str, object]) -> Spec:
             raise _unknown(key, value)
         field, parse = parsers[key]
         fields[field] = parse(key, value)
-    spec = Spec(**fields)
+    spec = Spec(**fields, has_empty_pool=fields.get("nodes") == ())
     _check_shape(spec)
     return spec
 

@@ -93,6 +93,8 @@ def test_the_nodes_of_the_file_override_an_exported_address(ctl: Any, tmp_path: 
         Cluster(shards=1, replicas=0, joined=False, config=PATIENT) as staging,
     ):
         exported, [own] = production.nodes[0].address, staging.nodes
+        file = declare(tmp_path, shards=1, replicas=0, nodes=[])
+        assert "list of nodes is empty" in ctl("autopilot", file, *ONCE, SHOAL_ADDR=exported, status=2)
         file = declare(tmp_path, shards=1, replicas=0, nodes=[own.address])
         assert "move" in ctl("autopilot", file, "--dry-run", "--addr", exported)
         said = ctl("autopilot", file, *ONCE, SHOAL_ADDR=exported)

@@ -78,3 +78,11 @@ def test_options_after_the_directives_of_create_are_not_ignored(ctl: Any, watche
     for group in (ctl, watched):
         assert "dir" in group("create", "--", "--maxmemory", "1gb", "--dir", str(group.directory), status=2)
         assert not group.directory.exists()
+
+
+@pytest.mark.parametrize("option", ["--dry-run", "--database=3", "--directory", "--cluster", "-n3", "-p7000"])
+def test_an_option_of_another_verb_stops_the_command(default: Any, client: Redis, option: str) -> None:
+    client.set("k", "kept")
+    assert "put -- before it" in default("call", "UNLINK", "k", option, status=2)
+    default("call", "--", "APPEND", "k", option)
+    assert client.get("k") == f"kept{option}"

@@ -145,7 +145,8 @@ def record(watched: Any, free_port: Callable[[], int]) -> Path:
 
 def test_verbs_of_clusters_and_of_sentinels_do_not_mix(ctl: Any, record: Path) -> None:
     assert "holds a primary with sentinels, not a cluster" in ctl("status", "--dir", str(record), status=2)
-    assert "`ctl sentinel start` starts it" in ctl("create", "--dir", str(record), status=1)
+    said = ctl("create", "--dir", str(record), status=1)
+    assert f"`ctl sentinel start --dir {record}` starts it, `ctl sentinel destroy --dir {record}`" in said
 
 
 @pytest.fixture
