@@ -52,12 +52,32 @@ def override_included(conf: Path, running: Mapping[str, str]) -> None:
     )
     for name, value in running.items():
         line = f"{name} {value if value and name != 'proc-title-template' else quoted(value)}"
-        if _current_name(name) not in written and differing("\n".join(included.get(name, ())), line):
-            text = f"{text.rstrip()}\n{'' if GENERATED in text else GENERATED}{line}\n"
+        if not differing("\n".join(included.get(name, ())), line):
+            continue
+        if _current_name(name) not in written:
+            text = _appended(text, [line])
+        elif name not in ("dir", "save"):  # the path of an include may depend on `dir`
+            text = _below_includes(text, _current_name(name))
     if "save" in running:
         text = _with_own_save_points(text)
     if text != rewritten:
         put(conf, text)
+
+
+def _appended(text: str, lines: list[str]) -> str:
+    return f"{text.rstrip()}\n{'' if GENERATED in text else GENERATED}" + "\n".join([*lines, ""])
+
+
+def _below_includes(text: str, directive: str) -> str:
+    """Moves the directive to the end if an `include` follows it, since a rewrite changes it in place."""
+    lines = text.splitlines()
+    names = [_current_name(name) for line in lines for name, _ in parse_directives(line) or [("", "")]]
+    own = [at for at, name in enumerate(names) if name == directive]
+    if not own or "include" not in names[own[0] :]:
+        return text
+    return _appended(
+        "".join(f"{line}\n" for at, line in enumerate(lines) if at not in own), [lines[at] for at in own]
+    )
 
 
 def _current_name(name: str) -> str:

@@ -129,3 +129,20 @@ def test_no_setting_gives_two_nodes_one_snapshot(ctl: Any, create: Create, tmp_p
         assert "overwrite each other's" in ctl("set-config", "dir", shared, "--yes", status=1)
     assert send(port, "CONFIG GET dir")[1].endswith(str(port))
     ctl("set-config", "dbfilename", "other.rdb", "--yes")
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_a_setting_wins_over_a_later_include(ctl: Any, create: Create, tmp_path: Path, server: str) -> None:
+    port = create(
+        1, 0, "--server", server if server == "shoal" else program(server), "--node-option=timeout=100"
+    )
+    ctl("stop")
+    (included := tmp_path / "common.conf").write_text("timeout 200\n")
+    append(ctl, port, f"include {included}")
+    ctl("start")
+    ctl("set-config", "timeout", "300", "--yes")
+    for expected in ("300", "400"):
+        ctl("stop")
+        ctl("start")
+        assert send(port, "CONFIG GET timeout")[1] == expected
+        included.write_text("timeout 400\n")
