@@ -36,8 +36,9 @@ from ctl.execute.lock import locked, require_unlocked
 from ctl.execute.only_copy import require_other_copies, require_other_libraries
 from ctl.execute.settings import current_settings
 from ctl.execute.slots.capacity import find_shortages
+from ctl.execute.slots.loss_watch import LossWatch
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove, open_slots
-from ctl.execute.slots.slot_move import agreed
+from ctl.execute.slots.slot_move import MoveRoute, agreed
 from ctl.execute.slots.targets import require_begun
 from ctl.execute.successors import CompareReplica, SuccessorCheck, successors
 from ctl.execute.upgrade import revive
@@ -183,7 +184,7 @@ async def run_change(where: ChangeTarget, change: Change, on_event: OnChangeEven
         await where.require_successors(snapshot, change.steps, on_event)
         undoable = [await _with_passwords(context.fleet, snapshot, step) for step in change.steps]
         change = replace(change, steps=tuple(undoable))
-        journal = Journal.create(where.journals[0], change)
+        journal = Journal.create(where.journals[0], change, atomic=where.atomic)
         run = ChangeRunner(context, journal, change, on_event)
         return await run.execute(run.forward)
 
@@ -234,6 +235,7 @@ def leftover(snapshot: ClusterSnapshot) -> UnfinishedChange | None:
 async def _go_on(
     where: ChangeTarget, found: UnfinishedChange, on_event: OnChangeEvent, direction: str
 ) -> ChangeResult:
+    where = replace(where, atomic=where.atomic and found.atomic)
     journal = Journal.reopen(found) if found.path else None
     try:
         if found.path and (now := read(found.path)) and (now.begun, now.done) != (found.begun, found.done):
@@ -243,7 +245,7 @@ async def _go_on(
         async with locked_context(where, found.change, on_event) as context:
             if journal is None:
                 await require_begun(context.fleet, await context.look(), found.change.moves)
-                journal = Journal.create(where.journals[0], found.change)
+                journal = Journal.create(where.journals[0], found.change, atomic=where.atomic)
                 for number in sorted(found.begun):  # the slots are open, even if this run is refused
                     journal.begin(number)
             if found.change.restarts:
@@ -333,6 +335,8 @@ class ChangeRunner:
         self._begun = set(found.begun) if found else set()
         self._settings = found.settings if found else {}
         self._users = found.users if found else {}
+        self.losses = LossWatch(context, journal, found.sent if found else ())
+        self._has_old_journal = bool(found and found.path)
         self._begun_earlier = frozenset(self._begun)
         self._undone: set[int] = set()
         self._last = -1
@@ -362,8 +366,12 @@ class ChangeRunner:
     async def complete(self, direction: Callable[[], Awaitable[None]]) -> None:
         """Runs `direction` and verifies the slot map, but leaves the journal open. Raises CtlError."""
         with as_ctl_errors():
+            if self._change.moves:
+                await self.losses.begin(is_new=not self._has_old_journal)
             await direction()
             await self._verify(backward=direction == self.backward)
+            if self._change.moves:  # a new replica may be added beside another change's moves
+                self.losses.release()
 
     @property
     def step(self) -> Step | None:
@@ -449,6 +457,8 @@ class ChangeRunner:
             self._journal.done(number)
             self._done.add(number)
             return
+        if self._change.moves and isinstance(undo_of(step) if backward else step, Leave):
+            await self._checked_owners(await self._context.look(), backward=backward)
         started = self._begin([number], title)
         self._context.recorded_users = self._users.get(number)
         self._context.record_users = partial(self._journal.users, number)
@@ -464,7 +474,8 @@ class ChangeRunner:
 
     async def _moves(self, moves: Sequence[NumberedMove], *, backward: bool) -> None:
         movers = self._movers(backward=backward)
-        left = movers.left(await self._context.look(), [each.move for each in moves])
+        before = await self._context.look()
+        left = movers.left(before, [each.move for each in moves])
         title = f"move {count(left, 'slot')}" + (" back" if backward else "")
         started = self._begin([each.number for each in moves], title)
         sources = {each.move.source for each in moves} if backward else set()
@@ -478,7 +489,15 @@ class ChangeRunner:
             opened = open_slots(snapshot)
             ahead = [Move(each.target, each.source, slots) for each in back if (slots := each.slots & opened)]
             await require_other_libraries(self._context.fleet, snapshot, ahead)
-        await movers.run(moves, self._journal.slots, self._journal.done, restore_roles)
+
+        async def on_group(
+            number: int, route: MoveRoute, slots: Sequence[int], counts: Mapping[int, int]
+        ) -> None:
+            await self.losses.record(before, route, slots, counts)
+            self._journal.slots(number, slots)
+
+        if not await movers.run(moves, on_group, self._journal.done, restore_roles):
+            self.losses.keep_files("A receiver has not saved.")
         self._on_event(StageDone(title, _ms_since(started)))
 
     def _begin(self, numbers: Sequence[int], title: str) -> float:
@@ -495,16 +514,20 @@ class ChangeRunner:
 
     async def _verify(self, *, backward: bool) -> None:
         """Waits until all reachable nodes report the slot owners that the change should have produced."""
-        moves = [move for number, move in enumerate(self._change.steps) if isinstance(move, Move)]
-        if backward:
-            moves = [m for n, m in enumerate(self._change.steps) if isinstance(m, Move) and n in self._begun]
         snapshot = await self._context.look()
+        if owners := await self._checked_owners(snapshot, backward=backward):
+            await agreed(self._context.fleet, addresses(snapshot), owners, self._context.say)
+
+    async def _checked_owners(self, snapshot: ClusterSnapshot, *, backward: bool) -> dict[int, str]:
+        """The receivers so far, by slot. Raises CtlError if one is down or has lost moved keys."""
+        reached = self._begun | self._done
+        moves = [m for n, m in enumerate(self._change.steps) if isinstance(m, Move) and n in reached]
         owners: dict[int, str] = {}
         for move in moves:
             node = self._context.primary(snapshot, move.source if backward else move.target).node_id
             owners.update(dict.fromkeys(move.slots, node))
-        if owners:
-            await agreed(self._context.fleet, addresses(snapshot), owners, self._context.say)
+        await self.losses.check(snapshot)
+        return owners
 
     async def _result(self, direction: Callable[[], Awaitable[None]]) -> ChangeResult:
         meter = self._meter

@@ -2,9 +2,11 @@
 
 Each line is a JSON document, written and fsync'd before the action that it names:
 
-    {"kind": "plan", "format": 1, "plan": {…}}      first; the whole plan, as `--out` writes it
+    {"kind": "plan", "format": 1, "plan": {…}}      first; the whole plan, as `--out` writes it, and "atomic"
     {"kind": "begin", "step": 3}                    before a step
     {"kind": "slots", "step": 3, "slots": […]}      before a group of slots is opened
+    {"kind": "sent", "group": {…}}                  likewise, if it has keys; see `SentGroup`
+    {"kind": "lost", "takers": […]}                 these receivers' loss of keys is reported
     {"kind": "users", "step": 3, "own": {…}, …}     before a command restarts a node; see `FormerUsers`
     {"kind": "settings", "step": 3, "values": …}    likewise; again without values once the check has passed
     {"kind": "done", "step": 3}                     all nodes agree on the step's result
@@ -29,11 +31,11 @@ import fcntl
 import json
 import os
 import secrets
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import sleep, strftime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ctl.errors import CtlError
 from ctl.execute.local.cluster import JOURNALS, LocalCluster
@@ -91,12 +93,36 @@ def _temporary_directory() -> Path | None:
     return directory if found.st_uid == os.getuid() and not found.st_mode & 0o077 else None
 
 
+class SampledKey(NamedTuple):
+    """`name` is in hex, and `expires_at_s` by ctl's clock."""
+
+    db: int
+    slot: int
+    name: str
+    expires_at_s: int | None
+
+
+class SentGroup(NamedTuple):
+    """A group of slots just before its move. The run IDs are those of the taker's shard.
+
+    `counts` pairs slots with their key counts. `volatile_keys` counts the keys with a TTL on the whole giver.
+    """
+
+    giver: str
+    taker: str
+    run_id: str
+    replica_run_ids: Sequence[str]
+    counts: Sequence[tuple[int, int]]
+    volatile_keys: int
+    sample: Sequence[SampledKey]
+
+
 @dataclass(frozen=True)
 class UnfinishedChange:
     """An unfinished change: its plan, the started and the finished steps, and whether it was rolling back.
 
     `path` is None when there is no journal, and open slots were found instead. `users` and `settings` are
-    by step, for the restarts that were interrupted.
+    by step, for the restarts that were interrupted. Without `atomic`, it was begun with --no-atomic.
     """
 
     path: Path | None
@@ -106,6 +132,8 @@ class UnfinishedChange:
     rolling_back: bool
     users: Mapping[int, FormerUsers] = field(default_factory=dict)
     settings: Mapping[int, FormerSettings] = field(default_factory=dict)
+    sent: Sequence[SentGroup] = ()
+    atomic: bool = True
 
     @property
     def rests(self) -> bool:
@@ -121,7 +149,7 @@ class Journal:
         self._descriptor = descriptor
 
     @classmethod
-    def create(cls, directory: Path, change: Change) -> Journal:
+    def create(cls, directory: Path, change: Change, *, atomic: bool = True) -> Journal:
         """Creates a journal that holds the plan. It is on disk when this returns."""
         from ctl.plan.change_file import to_json  # callers that only look for a journal need not import it
 
@@ -138,7 +166,7 @@ class Journal:
         journal = cls(path, descriptor)
         fcntl.flock(descriptor, fcntl.LOCK_EX)  # another ctl may be testing the lock
         try:
-            journal._write({"kind": "plan", "format": FORMAT, "plan": to_json(change)})
+            journal._write({"kind": "plan", "format": FORMAT, "plan": to_json(change), "atomic": atomic})
             _sync_directory(directory)
         except BaseException:
             journal.finish()
@@ -170,6 +198,12 @@ class Journal:
 
     def slots(self, step: int, slots: Iterable[int]) -> None:
         self._write({"kind": "slots", "step": step, "slots": list(slots)})
+
+    def sent(self, group: SentGroup) -> None:
+        self._write({"kind": "sent", "group": group._asdict()})
+
+    def lost(self, takers: Iterable[str]) -> None:
+        self._write({"kind": "lost", "takers": list(takers)})
 
     def users(self, step: int, users: FormerUsers) -> None:
         run_id, own, shared = users
@@ -283,7 +317,15 @@ def read(path: Path) -> UnfinishedChange | None:
         begun, done = _numbers(rest, "begin"), _still_done(rest)
         directions = [r["word"] for r in rest if r["kind"] == "direction"]
         return UnfinishedChange(
-            path, change, begun, done, directions[-1:] == ["rollback"], _users(rest), _settings(rest)
+            path,
+            change,
+            begun,
+            done,
+            directions[-1:] == ["rollback"],
+            _users(rest),
+            _settings(rest),
+            _sent(rest),
+            head.get("atomic") is not False,
         )
     except FileNotFoundError:
         return None
@@ -307,6 +349,18 @@ def _still_done(records: Iterable[Mapping[str, Json]]) -> frozenset[int]:
         elif reached := _numbers([record], "begin"):
             done &= frozenset(range(min(reached)))
     return done
+
+
+def _sent(records: Iterable[Mapping[str, Any]]) -> tuple[SentGroup, ...]:
+    """The groups whose loss would be news. Raises KeyError, TypeError."""
+    found: list[SentGroup] = []
+    for record in records:
+        if record["kind"] == "sent":
+            group = SentGroup(**record["group"])
+            found.append(group._replace(sample=[SampledKey(*key) for key in group.sample]))
+        elif record["kind"] == "lost":
+            found = [group for group in found if group.taker not in record["takers"]]
+    return tuple(found)
 
 
 def _users(records: Iterable[Mapping[str, Json]]) -> dict[int, FormerUsers]:

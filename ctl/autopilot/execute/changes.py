@@ -149,6 +149,9 @@ class WatchedChange:
                     await impatient.require_successors(self._snapshot, self._change.steps, self._on_event)
                     await runner.complete(runner.forward)
                     nursery.cancel_scope.cancel()
+        except BaseException:
+            await runner.losses.abandon()
+            raise
         finally:
             journal.finish()
 

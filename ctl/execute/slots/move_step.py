@@ -11,7 +11,7 @@ In a large cluster only its two shards are asked then, and the others once, at t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -56,7 +56,8 @@ MOVES_MAX = 8
 MOVES_PER_TARGET_MAX = 4
 """Every node hears of each hand-over. A target that gets dozens at once answers after its grants expired."""
 
-OnGroup = Callable[[Sequence[int]], None]
+OnGroup = Callable[[MoveRoute, Sequence[int], Mapping[int, int]], Awaitable[None]]
+"""Is called before a group moves, with its slots and the source's key counts by slot."""
 
 
 class MoveMeter:
@@ -137,11 +138,11 @@ class MoverSelector:
     async def run(
         self,
         moves: Sequence[NumberedMove],
-        on_group: Callable[[int, Sequence[int]], None],
+        on_group: Callable[[int, MoveRoute, Sequence[int], Mapping[int, int]], Awaitable[None]],
         on_done: Callable[[int], None],
         on_recovered: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
-    ) -> None:
-        """Runs all moves, concurrently for different sources. Raises CtlError."""
+    ) -> bool:
+        """Runs all moves, concurrently for different sources. False if a save failed. Raises CtlError."""
         self._at_start = await self._context.look()
         primaries = primary_addresses(self._at_start)
 
@@ -194,6 +195,7 @@ class MoverSelector:
             await on_recovered()
         await concurrently(partial(in_turn, queue) for queue in by_giver.values())
         await unsaved.save(is_required=bool(emptied))
+        return unsaved.are_saved
 
     def _ends(self, move: Move) -> tuple[str, str]:
         """The giver and the taker in the direction of this run."""
@@ -302,12 +304,11 @@ class MoverSelector:
         for giver, taker, slots in ((target, source, returning), (source, target, opened - returning)):
             await self._require_no_other_keys(giver, slots, giver.node_id)
             for group in groups(slots):
-                await trio.lowlevel.checkpoint()
+                route = route_between(snapshot, giver.node_id, taker.node_id)
+                counts = await count_keys(self._context.fleet, route.source, SlotSet(group))
                 with trio.CancelScope(shield=True):
-                    on_group(group)
-                    await mover.move(
-                        route_between(snapshot, giver.node_id, taker.node_id), group, resumed=True
-                    )
+                    await on_group(route, group, counts)
+                    await mover.move(route, group, resumed=True)
         return opened - returning
 
     async def _returning(self, source: Member, target: Member) -> SlotSet:
@@ -348,7 +349,7 @@ class MoverSelector:
         for group in grouped(slots, counts, GROUP_SLOTS, GROUP_KEYS):
             async with self._method_lock.held(route, atomic=False):
                 with trio.CancelScope(shield=True):
-                    on_group(group)
+                    await on_group(route, group, counts)
                     await mover.move(route, group, key_bytes=key_bytes)
 
     async def _atomically(
@@ -359,7 +360,7 @@ class MoverSelector:
         for group in grouped(slots, counts, ATOMIC_GROUP_SLOTS, ATOMIC_GROUP_KEYS):
             async with self._method_lock.held(route, atomic=True):
                 with trio.CancelScope(shield=True):
-                    on_group(group)
+                    await on_group(route, group, counts)
                     await mover.move(route, group)
             self._meter.atomic_slots += len(group)
             # The nodes moved the keys themselves, so report the earlier count and the estimated size.

@@ -24,8 +24,8 @@ async def relies_on_snapshots(context: ChangeContext, node: NodeView) -> bool:
     return bool(settings.get("save"))
 
 
-async def save_receiver(context: ChangeContext, node: NodeView, *, is_required: bool) -> None:
-    """Raises CtlError if a required save fails, unless the node does not allow BGSAVE."""
+async def save_receiver(context: ChangeContext, node: NodeView, *, is_required: bool) -> bool:
+    """Returns whether it has saved. Raises CtlError if a required save fails, unless BGSAVE is refused."""
     context.say(f"save {node.address}")
     try:
         await save_data(context.fleet, node.address)
@@ -35,6 +35,8 @@ async def save_receiver(context: ChangeContext, node: NodeView, *, is_required: 
             raise
         effect = " It may refuse writes until then." if has_failed else ""
         context.note_once(f"Moved keys are in no file until the next snapshot: {error.text}.{effect}")
+        return False
+    return True
 
 
 async def repeat_failed_saves(
@@ -56,6 +58,7 @@ class UnsavedMoves:
         self._on_done = on_done
         self._by_receiver: dict[str, list[int]] = {}
         self._saving = trio.Lock()
+        self.are_saved = True
 
     def add(self, number: int, receiver: str) -> None:
         self._by_receiver.setdefault(receiver, []).append(number)
@@ -71,6 +74,6 @@ class UnsavedMoves:
                 numbers = self._by_receiver.pop(receiver)
                 view = self._context.primary(snapshot, receiver).view
                 assert view is not None, "it is healthy"
-                await save_receiver(self._context, view, is_required=is_required)
+                self.are_saved &= await save_receiver(self._context, view, is_required=is_required)
                 for number in numbers:
                     self._on_done(number)

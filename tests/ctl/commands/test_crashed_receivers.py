@@ -1,0 +1,143 @@
+"""A receiver of slots restarts amid the moves."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+from redis import Redis
+
+from ctl.errors import CtlError
+from ctl.execute.slots import move_step
+from ctl.execute.slots.atomic_move import AtomicMover
+from ctl.execute.slots.slot_move import KeyMover
+from gossip.slots import key_slot
+from small_clusters import Create, send
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+KEYS = [key for number in range(4000) if key_slot((key := f"k{number}").encode()) < 256]
+
+
+def filled(create: Create, *options: str) -> int:
+    """Two shards. The first has saved the keys."""
+    port = create(2, 0, "--", "--save", "3600 1", *options)
+    send(port, *(f"SET {key} kept" for key in KEYS), "SAVE")
+    return port
+
+
+def reshard(port: int) -> list[str]:
+    return f"reshard --from {port} --to {port + 1} --slot 0-255 --yes".split()
+
+
+def crash(ctl: Any, port: int) -> None:
+    os.kill(send(port, "INFO")["process_id"], signal.SIGKILL)
+    wait_until(lambda: all(node.port != port for node in ctl.cluster.running), "it has exited")
+
+
+def restart(ctl: Any, port: int) -> None:
+    crash(ctl, port)
+    start = [Path(sys.executable).with_name("ctl"), "cluster", "start"]  # another verb may be running here
+    subprocess.run(start, env=os.environ | ctl.environment, check=True, capture_output=True)
+    wait_until(lambda: "fail" not in str(send(port - 1, "CLUSTER NODES")), "the source sees it again")
+
+
+def interrupt() -> None:
+    raise CtlError("stopped by the test")
+
+
+@contextmanager
+def after(kind: type, method: str, action: Callable[[], None]) -> Iterator[None]:
+    """Acts once. Until then, groups have 128 slots."""
+    original, actions = getattr(kind, method), [action]
+
+    async def wrapped(*arguments: Any, **options: Any) -> Any:
+        result = await original(*arguments, **options)
+        if actions:
+            patch.undo()
+            await trio.to_thread.run_sync(actions.pop())
+        return result
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(move_step, "ATOMIC_GROUP_SLOTS", 128)
+        patch.setattr(kind, method, wrapped)
+        yield
+
+
+def assert_recoverable(ctl: Any, port: int, output: str) -> None:
+    [kept] = ctl.directory.rglob("kept-*")
+    assert kept.name in output
+    ctl("import", str(kept), "--skip-existing", "--yes")
+    assert sorted(send(port, "KEYS k*")) == sorted(KEYS)
+
+
+@pytest.mark.parametrize(
+    ("verb", "slots"), [("resume", "closed"), ("rollback", "closed"), ("resume", "open")]
+)
+def test_a_loss_fails_once_and_keeps_the_file(ctl: Any, create: Create, verb: str, slots: str) -> None:
+    port = filled(create)
+    send(port, *(f"EXPIRE {key} 100000" for key in KEYS))
+    with after(KeyMover, "_carry" if slots == "open" else "move", interrupt):
+        ctl(*reshard(port), "--no-atomic", status=1)
+    send(port, "SAVE")
+    restart(ctl, port + 1)
+    output = ctl(verb, "--yes", status=1)
+    assert "lost moved keys" in output
+    ctl(verb, "--yes")
+    assert_recoverable(ctl, port + (verb == "resume"), output)
+    assert not [*ctl.directory.rglob("before-move")]
+
+
+def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> None:
+    port = filled(create)
+    with after(AtomicMover, "move", lambda: restart(ctl, port + 1)):
+        output = ctl("remove-node", str(port), "--yes", status=1)
+    assert "lost moved keys" in output
+    ctl("resume")
+    assert_recoverable(ctl, port + 1, output)
+
+
+@pytest.mark.parametrize("case", ["saved", "aof", "expired", "one deleted"])
+def test_a_restart_without_a_loss_is_resumed(ctl: Any, create: Create, case: str) -> None:
+    port = filled(create, *(["--appendonly", "yes", "--appendfsync", "always"] if case == "aof" else []))
+    if case == "expired":
+        send(port, *(f"EXPIRE {key} 5" for key in KEYS))
+    with after(AtomicMover, "move", interrupt):
+        ctl(*reshard(port), status=1)
+    if case == "one deleted":
+        assert send(port + 1, f"DEL {min(KEYS, key=lambda key: key_slot(key.encode()))}")
+    if case in ("saved", "one deleted"):
+        send(port + 1, "SAVE")
+    restart(ctl, port + 1)
+    assert ("is kept as" in ctl("resume")) == (case == "one deleted")
+    assert not [*ctl.directory.rglob("before-move")]
+
+
+def test_the_autopilot_keeps_the_file(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = filled(create)
+    send(port + 1, *(f"SET {n} kept" for n in range(2000) if key_slot(b"%d" % n) >= 8192), "SAVE")
+    (spec := tmp_path / "spec.toml").write_text("shards = 1\nreplicas = 0\n")
+    with after(AtomicMover, "move", lambda: crash(ctl, port)):
+        output = ctl("autopilot", str(spec), "--once", "--yes", status=None)
+    [kept] = ctl.directory.rglob("kept-*")
+    assert kept.name in output
+
+
+@pytest.mark.parametrize("verb", ["resume", "rollback"])
+def test_no_atomic_lasts_for_the_whole_change(ctl: Any, create: Create, verb: str) -> None:
+    port = filled(create)
+    with after(KeyMover, "move", interrupt):
+        ctl(*reshard(port), "--no-atomic", status=1)
+    ctl(verb, "--yes")
+    for node in (port, port + 1):
+        with Redis(port=node) as client:
+            assert not client.execute_command("CLUSTER GETSLOTMIGRATIONS")
