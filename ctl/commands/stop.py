@@ -10,12 +10,12 @@ from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, json_option, local_cluster, run
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
-from ctl.execute.full_disks import require_surviving_others
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.first_aof import await_complete_aofs
 from ctl.execute.local.save_state import save_state
 from ctl.execute.local.stop_record import recording_stop
+from ctl.execute.local.survivors import require_surviving_others
 from ctl.render import json_output
 from ctl.render.console import say
 from ctl.render.formatting import plural

@@ -6,14 +6,10 @@ Shoal holds space back for that file. It is not asked, since older versions woul
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Container, Iterable
-from contextlib import suppress
+from collections.abc import Container, Iterable
 
-from ctl.errors import UnreachableError
 from ctl.execute.call import call_each
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather_only
-from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own
 from ctl.plan.change import Attach, Configure, Failover, Join, Leave, Move, Restart, Step
 from ctl.plan.repairs import AssignSlots, BumpEpoch, Meet
 from ctl.plan.steps import PlanError
@@ -21,7 +17,6 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed
 from node.resp.client import ReplyError
 
-PATIENCE_S = 1.0
 _BEHAVIOR = b"cluster-config-save-behavior"
 _GOSSIPED = re.compile(r"^cluster-announce-|-no-failover$|^availability-zone$")  # and so in nodes.conf
 
@@ -58,16 +53,6 @@ async def require_surviving_copies(
                 f"{names} cannot write nodes.conf, and would exit without saving",
                 "Free some disk space there, until CLUSTER SAVECONFIG succeeds.",
             )
-
-
-async def require_surviving_others(local: LocalCluster, nodes: Collection[LocalNode]) -> None:
-    """Precedes the start or stop of `nodes`, which the other nodes record. Raises PlanError."""
-    others = [node for node in local.running if node not in nodes and not is_own(local.server_of(node))]
-    if nodes and others and not local.watched:
-        with suppress(UnreachableError):
-            async with Fleet(local.credentials) as fleet:
-                snapshot = await gather_only(fleet, local.seeds(local.running), patience_s=PATIENCE_S)
-                await require_surviving_copies(fleet, snapshot, stopped={node.port for node in nodes})
 
 
 def _with_keys(members: Iterable[Member]) -> list[Member]:

@@ -37,7 +37,6 @@ from typing import NamedTuple
 from ctl.errors import CtlError
 from ctl.execute.aof import cannot_append, lacks_aof
 from ctl.execute.fleet import Fleet, concurrently
-from ctl.execute.full_disks import require_surviving_others
 from ctl.execute.local.baseline import is_edited
 from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own, load
 from ctl.execute.local.node_files import (
@@ -51,6 +50,7 @@ from ctl.execute.local.node_files import (
 )
 from ctl.execute.local.snapshot_header import snapshot_header
 from ctl.execute.local.stop_record import final_position, info_of
+from ctl.execute.local.survivors import require_surviving_others
 from ctl.execute.settings import REFUSE_EMPTY, readable_settings
 from ctl.plan.durable import CONFIRMED
 from ctl.plan.steps import Note, OnEvent
