@@ -33,9 +33,10 @@ from ctl.execute.autopilot_status import Publisher, publishing
 from ctl.execute.change import ChangeTarget
 from ctl.execute.create import create_local, join
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet, as_ctl_errors, login_state
-from ctl.execute.journal import AUTOPILOT, remove_stale
+from ctl.execute.journal import AUTOPILOT, SentGroup, remove_stale
 from ctl.execute.local.cluster import load
 from ctl.execute.lock import LockedError, claimed
+from ctl.execute.slots.loss_watch import require_moved_keys
 from ctl.pin import Pin
 from ctl.plan.autopilot_status import Report, State
 from ctl.plan.change import Change, Start
@@ -87,6 +88,7 @@ class Autopilot:
         self._unpublished = 0
         self._errors = 0
         self._progressed_at_s = math.inf
+        self._abandoned: list[SentGroup] | None = None  # only `converge` collects them
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
@@ -102,7 +104,7 @@ class Autopilot:
 
     async def converge(self) -> str:
         """Runs until the cluster is settled, and returns its shape. Raises CtlError if the autopilot is
-        blocked or paused, or has waited in vain for the grace period and the timeout.
+        blocked or paused, has waited in vain for the grace period and the timeout, or has lost moved keys.
         """
 
         def is_done(error: CtlError | None) -> bool:
@@ -116,7 +118,11 @@ class Autopilot:
             return report.state == "settled"
 
         self._progressed_at_s = trio.current_time()
+        self._abandoned = []
         await self._rounds(is_done)
+        with as_ctl_errors():
+            async with Fleet(self._where.credentials) as fleet:
+                await require_moved_keys(fleet, self._snapshot, self._abandoned)
         return self._report.reason
 
     async def _rounds(self, is_done: Callable[[CtlError | None], bool]) -> None:
@@ -276,7 +282,11 @@ class Autopilot:
             yield_to_others(where, self._snapshot, change)
             context.local = self._where.local
             async with self._action(change.title, again.reason, change):
-                await watched.run(context, objection)
+                try:
+                    await watched.run(context, objection)
+                finally:
+                    if self._abandoned is not None:
+                        self._abandoned += watched.abandoned
 
     @asynccontextmanager
     async def _action(self, title: str, reason: str, change: Change | None = None) -> AsyncIterator[None]:

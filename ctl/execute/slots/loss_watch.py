@@ -55,6 +55,7 @@ class LossWatch:
         self._context = context
         self._journal = journal
         self._sent = list(sent)
+        self.recorded: list[SentGroup] = []  # by this run, including those that were lost
         self._run_ids: dict[str, str] = {}
         self._held: set[str] = set()
 
@@ -100,6 +101,7 @@ class LossWatch:
         )
         self._journal.sent(group)
         self._sent.append(group)
+        self.recorded.append(group)
 
     async def check(self, snapshot: ClusterSnapshot, takers: Collection[str] | None = None) -> None:
         """Raises if a receiver has lost keys. Those that are down are left for a later check."""
@@ -155,6 +157,17 @@ class LossWatch:
         with suppress(UnreachableError):
             return self._context.primary(snapshot, node).view
         return None
+
+
+async def require_moved_keys(fleet: Fleet, snapshot: ClusterSnapshot, groups: Iterable[SentGroup]) -> None:
+    """Checks the groups of abandoned changes once the cluster has settled. Raises CtlError."""
+    running = {view.info.get("run_id", "") for view in snapshot.views}
+    for group in (each for each in groups if each.run_id not in running):
+        slots = SlotSet(dict(group.counts))
+        for owner in (view for view in snapshot.views if view.myself.slots & slots):
+            if owner.myself.node_id != group.giver and await _judge(fleet, group, None, owner) == "lost":
+                text = f"{owner.address} lacks keys that were lost when a receiver of slots failed"
+                raise CtlError(text, "The log above says which file may still have them.")
 
 
 def _has_owners(group: SentGroup, giver: NodeView | None, taker: NodeView) -> bool:

@@ -127,7 +127,8 @@ def test_the_autopilot_keeps_the_file(ctl: Any, create: Create, tmp_path: Path) 
     send(port + 1, *(f"SET {n} kept" for n in range(2000) if key_slot(b"%d" % n) >= 8192), "SAVE")
     (spec := tmp_path / "spec.toml").write_text("shards = 1\nreplicas = 0\n")
     with after(AtomicMover, "move", lambda: crash(ctl, port)):
-        output = ctl("autopilot", str(spec), "--once", "--yes", status=None)
+        output = ctl("autopilot", str(spec), "--once", "--yes", status=1)
+    assert "lacks keys that were lost" in output
     [kept] = ctl.directory.rglob("kept-*")
     assert kept.name in output
 
