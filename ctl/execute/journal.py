@@ -321,11 +321,11 @@ def read(path: Path) -> UnfinishedChange | None:
             change,
             begun,
             done,
-            directions[-1:] == ["rollback"],
-            _users(rest),
-            _settings(rest),
-            _sent(rest),
-            head.get("atomic") is not False,
+            rolling_back=directions[-1:] == ["rollback"],
+            users=_users(rest),
+            settings=_settings(rest),
+            sent=_sent(rest),
+            atomic=head.get("atomic") is not False,
         )
     except FileNotFoundError:
         return None

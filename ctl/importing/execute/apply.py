@@ -127,6 +127,7 @@ class StreamApplier:
         find_keys: Callable[[Sequence[Argv]], Awaitable[list[KeyFinder]]],
         shift_ms: int,
         owned: OwnedKeyFilter | None,
+        *,
         source_info: Callable[[], Awaitable[Mapping[str, str]]],
         ask_source: Callable[[int, Sequence[Command]], Awaitable[list[Reply]]],
     ) -> None:
@@ -396,7 +397,14 @@ class StreamApplier:
         pairs = zip(queue.keys, queue.commands, strict=True)
         deletable = derived | {key for key, argv in pairs if argv[0].lower() not in _LEAVING_KEY}
         guard = OwnershipGuard(
-            self._target, journal, goal, written, absent, deletable - skipped, used, self._into.replaces_own
+            self._target,
+            journal,
+            goal,
+            written=written,
+            absent=absent,
+            deletable=deletable - skipped,
+            shared=used,
+            replaces_own=self._into.replaces_own,
         )
         if self._target.keeps_expired:
             replies = await guard.run(queue.keys, queue.commands)

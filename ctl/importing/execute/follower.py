@@ -214,8 +214,8 @@ class SourceFollower(Follower):
             self._find_keys,
             shard.shift.by_ms,
             self._owned,
-            lambda: read_info(self._fleet, self.node),
-            lambda db, commands: self._fleet.pipeline(self.node, commands, db=db),
+            source_info=lambda: read_info(self._fleet, self.node),
+            ask_source=lambda db, commands: self._fleet.pipeline(self.node, commands, db=db),
         )
         self._received = self._settled = self._applied = self._unmoved = 0
         self._replication_id = ""
