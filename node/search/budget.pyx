@@ -18,7 +18,8 @@ REPLY_COPIES = 3
 
 cdef int64_t _DEFAULT_BYTES_MIN = 32 << 20, _DEFAULT_BYTES_MAX = 256 << 20
 cdef int64_t _BASE_BYTES = 16 << 10  # the objects that every query has
-cdef int64_t _SMALL_BYTES = 1 << 20  # a client may hold this much, whatever the others hold
+cdef int64_t _SMALL_BYTES = 1 << 20  # a client may hold this much, whatever the others hold, if the system has it
+cdef int64_t _STEP_BYTES = _SMALL_BYTES // 4
 
 _REMEDY = b"ask for fewer rows or fields, or read them with FT.AGGREGATE WITHCURSOR"
 _TOO_LARGE = b"The query needs more than %d bytes of memory: %b, or raise search-max-query-memory"
@@ -34,6 +35,7 @@ cdef class QueryMemory:
 
     cdef object _config
     cdef public int64_t charged_bytes, released_bytes
+    cdef int64_t _unchecked_bytes
     cdef readonly dict unread  # by client: the most that replies take of its output buffer
 
     def __cinit__(self, config):
@@ -47,6 +49,15 @@ cdef class QueryMemory:
         share = self._config[directives.MAXMEMORY] // 4 or _DEFAULT_BYTES_MAX
         chosen = self._config[directives.SEARCH_MAX_QUERY_MEMORY]
         return chosen or min(max(share, _DEFAULT_BYTES_MIN), _DEFAULT_BYTES_MAX)
+
+    cdef _check_system(self, int64_t more_bytes):
+        """Many small queries add up, since those of a cluster all wait for other shards."""
+        self._unchecked_bytes += more_bytes
+        if self._unchecked_bytes < _STEP_BYTES or self.charged_bytes + more_bytes <= _SMALL_BYTES:
+            return
+        if not can_allocate(self.charged_bytes + more_bytes):  # much of it is for replies yet to be built
+            raise CommandError(b"OOM The system has too little memory for the query: " + _REMEDY)
+        self._unchecked_bytes = 0
 
     def held_bytes(self):
         """Returns the total, and forgets the replies that have been sent."""
@@ -93,8 +104,10 @@ cdef class Budget:
 
     cpdef charge(self, int64_t size_bytes):
         """Adds memory to the budget. Raises CommandError, and charges nothing, if that would exceed a limit."""
-        if self.size_bytes + size_bytes > self._checked_bytes and size_bytes > 0:
-            self._check(size_bytes)
+        if size_bytes > 0:
+            if self.size_bytes + size_bytes > self._checked_bytes:
+                self._check(size_bytes)
+            self._memory._check_system(size_bytes)
         self.size_bytes += size_bytes
         self._memory.charged_bytes += size_bytes
         if size_bytes < 0:
@@ -114,6 +127,4 @@ cdef class Budget:
             raise CommandError(_TOO_LARGE % (limit, _REMEDY))
         if self._memory.held_bytes() + more_bytes > 2 * limit:
             raise CommandError(_TOO_MANY % (2 * limit))
-        if not can_allocate(self._memory.charged_bytes + more_bytes):  # much of it is for replies yet to be built
-            raise CommandError(b"OOM The system has too little memory for the query: " + _REMEDY)
-        self._checked_bytes = min(size + _SMALL_BYTES // 4, limit)
+        self._checked_bytes = min(size + _STEP_BYTES, limit)
