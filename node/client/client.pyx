@@ -24,8 +24,8 @@ from node.base.parallel cimport Thread, assert_node_locked, is_parallel, this_th
 from node.client.guard cimport LATEST, NO_ACCESS, READS, WRITES
 from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
 from node.client.modes cimport NO_SLOT, Kind, free_transaction, requests_of
-from node.client.output cimport CHUNK_BYTES_MAX, UNREAD_BYTES, Output, append_output, count_chunks, move_output
-from node.client.output_room cimport SHORT_OUTPUT_BYTES, count_output, has_output_room, too_large_reply
+from node.client.output cimport UNREAD_BYTES, Output, append_output, count_chunks, move_output
+from node.client.output_room cimport SHORT_OUTPUT_BYTES, SHORT_REPLIES_BYTES, has_output_room, too_large_reply
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
@@ -44,7 +44,6 @@ cdef bint _has_room(Client client, size_t size) noexcept nogil:
     assert_node_locked()
     if output.size + size <= SHORT_OUTPUT_BYTES or (output.last != NULL and output.last.end + size <= output.last.capacity):
         return True
-    count_output(size + min(output.size, <size_t> CHUNK_BYTES_MAX))  # a new chunk is as large as the queue
     return has_output_room(size)
 
 
@@ -371,15 +370,18 @@ cdef class Client:
     cdef void answer(self, const char* reply, size_t size) noexcept nogil:
         """Queues the reply to the request that blocked the client. Only a read's is refused, since a pop cannot be repeated."""
         cdef bint is_read = self.command != NULL and (<Command> self.command).flags & READONLY != 0
-        if size > SHORT_OUTPUT_BYTES and not _has_room(self, size) and is_read:  # a write's counts too
+        if is_read and size > SHORT_OUTPUT_BYTES and not _has_room(self, size):
             reply, size = too_large_reply(), strlen(too_large_reply())
         if self.admits_answer(size, size and reply[0] == c"-"):
             self.write(reply, size)
 
     def answer_paced(self, list chunks not None):
-        """Like `answer`, with a long reply of which each turn sends only a part."""
+        """Like `answer`, with a read's long reply, of which each turn sends only a part."""
         cdef bytes chunk
-        if self.admits_answer(sum(map(len, chunks)), False):
+        cdef size_t size = sum(map(len, chunks))
+        if size > SHORT_REPLIES_BYTES and not _has_room(self, size):
+            self.answer(too_large_reply(), strlen(too_large_reply()))
+        elif self.admits_answer(size, False):
             self.is_paced = True
             for chunk in chunks:
                 self.write(PyBytes_AS_STRING(chunk), PyBytes_GET_SIZE(chunk))

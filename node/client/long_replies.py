@@ -10,10 +10,13 @@ from itertools import chain
 from typing import TypeVar
 
 from node.base.clock import Clock
+from node.base.errors import NO_MEMORY_FOR_COMMAND
 from node.base.timers import Timers
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.output_room import has_output_room
 from node.client.registry import POSTPONED, Clients
+from node.resp.encode import error
 
 SLICE_S = 0.0002
 ITEMS_AT_ONCE = 32
@@ -30,6 +33,10 @@ class _Building:
         self._pieces, self._finish = pieces, finish
         self._chunks: list[bytes] = []
         self.waiting: dict[Client, None] = {}
+
+    def has_outgrown_room(self) -> bool:
+        """Many replies may be in progress at once."""
+        return bool(self._chunks) and not has_output_room(0)
 
     def run_slice(self, exempted: Callable[[bytes], bytes]) -> list[bytes] | None:
         """Returns the reply's chunks when it is complete."""
@@ -89,6 +96,10 @@ class LongReplies:
     def _work(self, name: Hashable) -> None:
         building = self._in_progress.pop(name)
         with self._clients.working_for(building.waiting):
+            if building.has_outgrown_room():
+                for client in list(building.waiting):
+                    self._clients.unblock(client, error(NO_MEMORY_FOR_COMMAND))
+                return
             chunks = building.run_slice(self._exempted) if building.waiting else []
             if chunks is None:
                 self._in_progress[name] = building

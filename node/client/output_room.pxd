@@ -5,8 +5,7 @@ cdef enum:
     SHORT_REPLIES_BYTES = 4096  # and this much for its own requests
 
 
-cdef void count_output(size_t size) noexcept nogil
-cdef bint has_output_room(size_t size) noexcept nogil
+cpdef bint has_output_room(size_t size) noexcept nogil
 cdef bint is_output_exhausted() noexcept nogil
 
 

@@ -1,23 +1,26 @@
 # cython: language_level=3
 """Checks the sum of all clients' output, whose pieces are too small to be checked one by one.
 
-Output is counted as it is queued, and the system is asked after every CHECK_EVERY_BYTES. Once memory is short, all output
-may still grow by GRACE_BYTES, so clients that read promptly go on. Beyond that there is no *room*: reads get an error and
-subscribers are disconnected, but a write that has run keeps its reply. Freed output may leave holes that nothing fits,
-so there is no room either with less than LAST_BYTES free. Memory is then *exhausted*, and clients that send requests
-without reading are disconnected too.
+All output is exempt from maxmemory, so the allocator's total of exempt bytes has that sum, whatever path a reply takes.
+Freed output may leave holes that nothing fits, so only its rises are added up, and the system is asked after every
+CHECK_EVERY_BYTES of them.
+
+Once memory is short, the total may still grow by GRACE_BYTES, so clients that read promptly go on. Beyond that there is no
+*room*: reads get an error and subscribers are disconnected, but a write that has run keeps its reply. With less than
+LAST_BYTES free, memory is *exhausted*: clients that do not read, or whose pipelines must wait, are disconnected too. Requests
+that may both write and have a long reply are refused before they run.
 
 Workers share the figures without a lock; they are estimates.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t
+from libc.stdint cimport INT64_MAX
 
 from node.base.atomics cimport peek_size, poke_size
 from node.base.clock cimport now_ns
 from node.base.free_memory cimport can_allocate
+from node.engine.core.memory cimport exempt_bytes
 
 from node.base.free_memory import is_available
-from node.engine.core.memory import exempt_bytes
 
 cdef enum:
     CHECK_EVERY_BYTES = 1 << 20
@@ -30,15 +33,12 @@ cdef enum State:
     NO_ROOM
     EXHAUSTED
 
-cdef size_t _unchecked_bytes = 0, _refusal = NO_ROOM, _refused_until_us = 0
-cdef size_t _least_exempt_bytes = INT64_MAX  # since memory became short
+cdef size_t _refusal = NO_ROOM, _refused_until_us = 0
+cdef size_t _seen_bytes = 0, _unchecked_bytes = 0
+cdef size_t _least_exempt_bytes = INT64_MAX  # since memory was last found ample
 
 
-cdef void count_output(size_t size) noexcept nogil:
-    poke_size(&_unchecked_bytes, peek_size(&_unchecked_bytes) + size)
-
-
-cdef bint has_output_room(size_t size) noexcept nogil:
+cpdef bint has_output_room(size_t size) noexcept nogil:
     return _state(size) == ROOM
 
 
@@ -48,7 +48,14 @@ cdef bint is_output_exhausted() noexcept nogil:
 
 cdef State _state(size_t size) noexcept nogil:
     cdef State state = ROOM
-    if peek_size(&_unchecked_bytes) < CHECK_EVERY_BYTES:
+    cdef size_t now_bytes = max(exempt_bytes(), 0), seen_bytes = peek_size(&_seen_bytes)
+    if now_bytes < peek_size(&_least_exempt_bytes):
+        poke_size(&_least_exempt_bytes, now_bytes)
+    if now_bytes + size <= GRACE_BYTES:
+        return ROOM
+    poke_size(&_seen_bytes, now_bytes)
+    poke_size(&_unchecked_bytes, peek_size(&_unchecked_bytes) + now_bytes - min(seen_bytes, now_bytes))
+    if peek_size(&_unchecked_bytes) + size < CHECK_EVERY_BYTES:
         return ROOM
     cdef size_t now_us = now_ns() // 1000
     if now_us < peek_size(&_refused_until_us):
@@ -56,7 +63,7 @@ cdef State _state(size_t size) noexcept nogil:
     if can_allocate(size + CHECK_EVERY_BYTES):
         poke_size(&_least_exempt_bytes, INT64_MAX)
     else:
-        state = _state_while_short(size)
+        state = _state_while_short(now_bytes, size)
     if state == ROOM:
         poke_size(&_unchecked_bytes, 0)
     elif not size:  # else less may fit
@@ -65,10 +72,8 @@ cdef State _state(size_t size) noexcept nogil:
     return state
 
 
-cdef State _state_while_short(size_t size) noexcept with gil:
-    cdef size_t now_bytes = max(<int64_t> exempt_bytes(), 0)
+cdef State _state_while_short(size_t now_bytes, size_t size) noexcept with gil:
     cdef size_t least_bytes = min(peek_size(&_least_exempt_bytes), now_bytes)
-    poke_size(&_least_exempt_bytes, least_bytes)
     if now_bytes > GRACE_BYTES and not is_available(LAST_BYTES):  # the holes stay when the output has gone
         return EXHAUSTED
     return ROOM if now_bytes - least_bytes + size <= GRACE_BYTES else NO_ROOM

@@ -15,7 +15,7 @@ from node.base.parallel cimport enter_node_lock, is_parallel, leave_node_lock
 from node.client.client cimport WRITABLE
 from node.client.modes cimport NO_SLOT
 from node.client.output cimport UNREAD_BYTES, iovec, share_output
-from node.client.output_room cimport SHORT_REPLIES_BYTES, count_output, is_output_exhausted
+from node.client.output_room cimport SHORT_REPLIES_BYTES, is_output_exhausted
 from node.client.overflow cimport overflow
 from node.engine.core.blob cimport Blob, release_blob
 from node.engine.core.buffer cimport append, clear, close, reserve
@@ -257,13 +257,12 @@ cdef class Call(Request):
 
 
 cdef void _check_unread(Call call) noexcept nogil:
-    """Counts the next replies, and has a slow reader closed if there is no memory for them. Those in a key's value take none."""
+    """Has a slow reader closed if there is no memory for its next replies. Those in a key's value take none."""
     cdef size_t index, size = 0
     cdef Run run
     for index in range(run_count(&call._shared)):
         run = call._run(index)
         size += run.size if run.blob == NULL or run.blob.is_copy else 0
-    count_output(2 * size)  # with the spare capacity of their chunks
     cdef bint is_far_behind = call.client.unsent_bytes() > UNREAD_BYTES
     if can_allocate(size) if is_far_behind else not is_output_exhausted():
         return

@@ -25,7 +25,7 @@ from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY, SNAPSHOTTING
 from node.client.blocks cimport Block
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
-from node.client.output_room cimport SHORT_REPLIES_BYTES, has_output_room, too_large_reply
+from node.client.output_room cimport SHORT_REPLIES_BYTES, has_output_room, is_output_exhausted, too_large_reply
 from node.client.queue cimport enqueue, has_items
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
@@ -40,7 +40,7 @@ from node.engine.core.buffer cimport KEPT_BYTES, append, close, exempt_buffer
 from node.engine.core.memory cimport begin_read, counted_bytes, end_read, is_exempt
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport LARGE_BYTES
-from node.registry.command cimport BLOCKING, CLIENT, DENYOOM, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
+from node.registry.command cimport BLOCKING, CLIENT, DENYOOM, EXEC, MAY_REPLICATE, READONLY, SELECT, SUBSCRIPTION, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse, parse_encoded
 from node.workers.exclusion cimport COMMAND, EVICTION
 
@@ -243,7 +243,7 @@ cdef class Dispatcher(CallStack):
 
     cdef int _process(self, Call call, Client client) except -1 nogil:
         cdef size_t start, end
-        cdef bint asking = client.asking, is_held = False, was_guarded = self.effects.guard.is_on
+        cdef bint asking = client.asking, has_changed, is_held = False, was_guarded = self.effects.guard.is_on
         cdef int verdict
         client.now_ms, client.shown_offset, call.error.size = peek_int64(&self._clock.now_ms), NO_OFFSET, 0
         if client.intercept is not None and self._intercept(call):
@@ -260,9 +260,9 @@ cdef class Dispatcher(CallStack):
             self._queue(call)
         elif verdict == ADMITTED:
             is_held = self.checks.state.flags & DURABLE and may_write(call)
-            self.run(call)
+            has_changed = self.run(call)
             if call.reply_end() > SHORT_REPLIES_BYTES and not has_output_room(0):
-                _refuse_read(call, start, end)
+                _refuse_read(call, start, end, has_changed)
             if self.effects.guard.is_on and not was_guarded and client.shown_offset != NO_OFFSET:  # during a long script
                 self.effects.mark(ALL_SLOTS)
                 client.shown_offset = LATEST
@@ -343,7 +343,11 @@ cdef class Dispatcher(CallStack):
             return RUN_ON_MAIN
         if call.command.engine_handler == NULL and call.command.server_handler == NULL and call.client.transaction == NULL:
             self.commit(call)  # a handler in Python may write to the client itself
-        verdict = self.checks.admit(call)
+        if _may_write_and_reply_at_length(call) and is_output_exhausted():
+            call.reply_error(b"OOM not enough memory for the reply")
+            verdict = REJECTED
+        else:
+            verdict = self.checks.admit(call)
         if verdict == REJECTED:
             add_count(&call.command.counts.rejected, 1)
         elif verdict == TAKEN and call.client.block == NULL:  # else it begins again
@@ -426,9 +430,9 @@ cdef class Dispatcher(CallStack):
     # Running a command
 
     cdef int run(self, Call call) except -1 nogil:
-        """Runs a prepared request that has passed its checks, and applies its changes."""
+        """Runs a prepared request that has passed its checks, and applies its changes. Returns whether there were any."""
         cdef size_t start = call.out_bytes, end = call.reply_end()
-        cdef bint has_failed, is_observed = not call.client.is_loader
+        cdef bint has_failed, has_changed, is_observed = not call.client.is_loader
         cdef int64_t start_ns = self.observers.begin(call) if is_observed else 0
         if call.command.runs_script and is_observed and list_len(self.observers.monitors):
             self.observers.feed_monitors(call)  # before its commands
@@ -457,7 +461,8 @@ cdef class Dispatcher(CallStack):
             self.observers.end(call, start_ns, call.reply_end() - end)
         if call.lru_flag and call.command.touches_keys and not has_failed and not call.db.uses.counts_only_writes:
             self.effects.touch_keys(call)
-        if call.change_count or self._has_removals() or self.effects.changes.has_logged():
+        has_changed = call.change_count != 0 or self._has_removals() or self.effects.changes.has_logged()
+        if has_changed:
             if is_read:
                 begin_read()
             try:
@@ -474,7 +479,7 @@ cdef class Dispatcher(CallStack):
             note_shown(self.effects.guard, call)
         if call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
             self.effects.invalidation.remember(call)
-        return 0
+        return has_changed
 
     cdef inline bint _has_removals(self) noexcept nogil:
         return self.effects.changes._removals[self.lock_set.thread.number if is_parallel else 0].size
@@ -683,9 +688,24 @@ cdef int _apply_restore(Dispatcher dispatcher, Call call) except -1 nogil:
     return 0
 
 
-cdef void _refuse_read(Call call, size_t start, size_t end) noexcept nogil:
-    """Replaces a read's reply with an error, if that is shorter. `start` and `end` are `out_bytes` and `reply_end` before it."""
-    cdef size_t size = strlen(too_large_reply())
-    if call.command.flags & READONLY and call.client.is_connected and call.reply_end() > end + size:
+cdef inline bint _may_write_and_reply_at_length(Call call) noexcept nogil:
+    """Such a reply cannot be refused afterwards. A transaction that has reserved its slots has promised to run."""
+    if not (call.command.runs_script or call.command.identity == EXEC or call.command.flags & BLOCKING):
+        return False
+    if call.client.transaction != NULL and call.client.transaction.was_reserved:
+        return False
+    return call.client.is_connected and not (call.client.from_primary or call.client.moves_slots)
+
+
+cdef void _refuse_read(Call call, size_t start, size_t end, bint has_changed) noexcept nogil:
+    """Replaces a read's reply with an error, if that is shorter. `start` and `end` are `out_bytes` and `reply_end` before it.
+
+    A command with a long reply and no effect is a read, whatever its flags: SORT, say, or CLIENT LIST.
+    """
+    cdef size_t size = strlen(too_large_reply()), own_bytes = call.reply_end() - end
+    cdef bint has_effect = has_changed or call.command.runs_script or call.command.identity == EXEC
+    has_effect |= call.command.route == SUBSCRIPTION
+    cdef bint is_read = call.command.flags & READONLY or (own_bytes > SHORT_REPLIES_BYTES and not has_effect)
+    if is_read and call.client.is_connected and own_bytes > size:
         call.drop_reply(start)
         call.reply(too_large_reply(), size)

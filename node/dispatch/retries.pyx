@@ -9,7 +9,6 @@ from cpython.object cimport PyObject
 from libc.string cimport memcmp
 
 from node.base.borrowed cimport raise_pending
-from node.base.free_memory cimport can_allocate
 from node.base.parallel cimport add_count, assert_node_locked, is_parallel, worker_count
 from node.base.state cimport PAUSED
 from node.client.output_room cimport SHORT_OUTPUT_BYTES, has_output_room
@@ -18,7 +17,8 @@ from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.checks cimport ADMITTED
 from node.engine.core.buffer cimport Buffer, clear, close
-from node.engine.request cimport LARGE_BYTES, Request
+from node.engine.request cimport Request
+from node.engine.streams.reading cimport read_as_group
 from node.registry.command cimport WRITE
 from node.workers.exclusion cimport COMMAND, is_brief, stop_for_main
 
@@ -29,9 +29,6 @@ from node.workers.exclusion import pause_workers
 
 cdef enum:
     CLAIM_AGAIN_MS = 10
-    DELIVERY_COPIES = 5  # more than the engine asks for while it builds a long reply
-
-cdef size_t _delivered_bytes = 0  # the last answer to a consumer group while waiters are served; needs the node's lock
 
 # For catching an exception: see `raise_pending`
 ctypedef int (*Retrying)(Retries retries, Call call, Waiter waiter, const Topic* key) noexcept nogil
@@ -47,7 +44,6 @@ cdef class Retries:
 
     cdef int serve_waiters(self) except -1 nogil:
         """Serves blocked clients until no key is ready, since serving one may unblock another."""
-        global _delivered_bytes
         cdef Topic* key
         if self._serves_waiters or self._effects.log.depth or is_brief:
             return 0
@@ -57,8 +53,6 @@ cdef class Retries:
                 self._serve_key(key)
             finally:
                 self._serves_waiters = False
-                if not has_items(&self._effects.ready):
-                    _delivered_bytes = 0
                 unpin(key)
         return 0
 
@@ -113,7 +107,6 @@ cdef class Retries:
 
     cdef int _try_again(self, Call call, Waiter waiter, const Topic* key) except -1 nogil:
         """Runs the waiter's command. Writes no reply if there is still nothing to take."""
-        global _delivered_bytes
         cdef bint is_served
         call.client.now_ms = self._clock.now_ms
         if call.client.permissions is not None:
@@ -126,12 +119,10 @@ cdef class Retries:
         if is_parallel and not self._lock_set.try_keys(call):
             return self._leave_to_main(call.client, key)
         call.tries_again, call.only_reads = not waiter.first, not call.command.flags & WRITE
-        call.run(_refuse if _delivered_bytes and _delivers(call) and not _can_deliver() else call.command.engine_handler)
+        call.run(_deliver_if_short if _delivers(call) and not has_output_room(0) else call.command.engine_handler)
         is_served = not call.waits and not call.error.size
         if not is_served:
             call.drop_reply(0)
-        elif self._serves_waiters and _delivers(call):
-            _delivered_bytes = call.out_bytes
         # A source key of the wrong type is skipped; a destination of the wrong type is an error.
         if not call.waits and call.error.size and not (waiter.first and _is_wrong_type(call) and not _holds(call, key)):
             call.reply_with_error()
@@ -204,12 +195,6 @@ cdef inline bint _delivers(Call call) noexcept nogil:
     return call.tries_again and call.command.flags & WRITE
 
 
-cdef bint _can_deliver() noexcept nogil:
-    """Whether another group's copy of an entry fits. A delivery cannot be undone, so the last one predicts its size."""
-    if _delivered_bytes > LARGE_BYTES:
-        return can_allocate(DELIVERY_COPIES * _delivered_bytes)
-    return _delivered_bytes <= SHORT_OUTPUT_BYTES or has_output_room(_delivered_bytes)
-
-
-cdef int _refuse(Request request) noexcept nogil:
-    return request.reply_error(b"OOM not enough memory for this command")
+cdef int _deliver_if_short(Request request) noexcept nogil:
+    """One entry may go to many groups. A delivery cannot be undone, so it is refused beforehand."""
+    return read_as_group(request, SHORT_OUTPUT_BYTES)

@@ -391,6 +391,66 @@ def test_the_replies_of_many_clients_add_up_and_writes_keep_theirs(ready_node, s
         assert len(call("LRANGE", "k", 0, -1)) == size // 1000
 
 
+@pytest.mark.parametrize(
+    "requests",
+    [
+        "COMMAND",
+        "CLIENT LIST",
+        "SORT k BY nosort",
+        "EVAL \"redis.call('INCR', 'n') return redis.call('LRANGE', 'k', 0, -1)\" 0",
+        "MULTI; INCR n; LRANGE k 0 -1; EXEC",
+    ],
+)
+def test_the_replies_of_commands_that_are_not_read_only_add_up_too(ready_node, requests):
+    node = ready_node("--save", "", "--appendonly", "yes")
+    call, clients, lines = node.connect().call, [node.connect() for _ in range(300)], requests.split("; ")
+    call("RPUSH", "k", *["x" * 1000] * 200)
+    call("COMMAND")
+    call("EVAL", "return 1", 0)
+    call("CLIENT", "PAUSE", 100_000, "WRITE")
+    for client in clients:
+        client.socket.sendall("\r\n".join(["INCR first", *lines, ""]).encode())
+    wait_until(lambda: b"blocked_clients:300" in call("INFO", "clients"))
+    with room_of(node.process.pid, 30 * MB):
+        call("CLIENT", "UNPAUSE")
+        replies = [[client.reply() for _ in range(1 + len(lines))][-1] for client in clients]
+    errors = [str(reply) for reply in replies if isinstance(reply, Exception)]
+    assert all("OOM" in error for error in errors)
+    assert int(call("GET", "n") or 0) == (len(clients) - len(errors) if "INCR" in requests else 0)
+    assert not isinstance(call("CLIENT", "LIST"), Exception)
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+def test_a_long_entry_stays_new_if_its_reply_does_not_fit(node, call, blocks):
+    consumer, entry, request = (
+        node.connect(),
+        [b"f", b"x" * 10 * MB],
+        "XREADGROUP GROUP g c BLOCK 0 NOACK STREAMS k >",
+    )
+    call("XADD", "held", 1, *entry)
+    call("XGROUP", "CREATE", "held", "g", 0)
+    call("XGROUP", "CREATE", "k", "g", 0, "MKSTREAM")
+    if blocks:
+        consumer.socket.sendall(request.encode() + b"\r\n")
+        wait_until(lambda: b"blocked_clients:1" in call("INFO", "clients"))
+    with short_of_memory(node):
+        call("RENAME", "held", "k")
+        assert str(consumer.reply() if blocks else consumer.call(*request.split())).startswith("OOM")
+    assert call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "k", ">") == [[b"k", [[b"1-0", entry]]]]
+
+
+def test_consumers_that_get_nothing_go_on_waiting(node, call):
+    consumers, entry = [node.connect() for _ in range(3)], [b"f", b"x" * 5 * MB]
+    call("XGROUP", "CREATE", "k", "g", 0, "MKSTREAM")
+    for number, consumer in enumerate(consumers, 1):
+        consumer.socket.sendall(b"XREADGROUP GROUP g %d BLOCK 0 STREAMS k >\r\n" % number)
+        wait_until(lambda number=number: b"blocked_clients:%d" % number in call("INFO", "clients"))
+    with room_of(node.process.pid, 60 * MB):
+        call("XADD", "k", 1, *entry)
+        assert consumers[0].reply() == [[b"k", [[b"1-0", entry]]]]
+    assert b"blocked_clients:2" in call("INFO", "clients")
+
+
 def test_clients_that_never_read_their_short_replies_are_closed(ready_node, tmp_path):
     path = str(tmp_path / "s")  # the kernel buffers far less than for TCP
     node = ready_node("--save", "", "--unixsocket", path)

@@ -64,6 +64,7 @@ cdef void* exempt(void* memory) noexcept nogil
 cdef void end_exemption(void* memory) noexcept nogil
 cdef bint is_exempt(const void* memory) noexcept nogil
 cdef void count_exempt(Py_ssize_t change_bytes) noexcept nogil
+cpdef Py_ssize_t exempt_bytes() noexcept nogil
 cdef void* allocate_exempt(size_t size) noexcept nogil
 cdef void free_exempt(void* memory) noexcept nogil
 cdef void begin_read() noexcept nogil

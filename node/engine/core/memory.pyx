@@ -371,7 +371,7 @@ cdef inline bint _adds_to_read(int64_t change_bytes) noexcept nogil:
     return cache.reads
 
 
-def exempt_bytes() -> int:
+cpdef Py_ssize_t exempt_bytes() noexcept nogil:
     return peek_int64(&_exempt_bytes)
 
 

@@ -21,6 +21,7 @@ cdef bint high_id(Request request, int arg, StreamId* id) noexcept nogil
 cdef void reply_id(Request request, StreamId id) noexcept nogil
 cdef void reply_owner(Request request, const Delivery* delivery) noexcept nogil
 cdef const char* reply_entry(Request request, const Cursor* cursor, const Entry* entry) noexcept nogil
+cdef size_t measure_entries(Cursor* cursor, int64_t most, size_t extra_bytes) noexcept nogil
 cdef int64_t reply_entries(Request request, Cursor* cursor, StreamId high, int64_t most) noexcept nogil
 
 cdef void rewrite_text(Request request, const char* text) noexcept nogil

@@ -147,6 +147,40 @@ cdef const char* reply_entry(Request request, const Cursor* cursor, const Entry*
     return item
 
 
+cdef inline size_t _head_bytes(size_t length) noexcept nogil:
+    """The size of a bulk string's or an array's header."""
+    cdef size_t size = 4
+    while length > 9:
+        size, length = size + 1, length // 10
+    return size
+
+
+cdef inline size_t _bulk_bytes(size_t size) noexcept nogil:
+    return _head_bytes(size) + size + 2
+
+
+cdef size_t measure_entries(Cursor* cursor, int64_t most, size_t extra_bytes) noexcept nogil:
+    """What `reply_entry` would write for the cursor's next `most` entries, plus `extra_bytes` for each."""
+    cdef char[ID_TEXT_BYTES] id
+    cdef size_t size = 0
+    cdef const char* field
+    cdef Entry entry
+    cdef Text name, value
+    cdef int64_t _
+    while most and next_entry(cursor, &entry):
+        field, cursor.at, cursor.left = cursor.fields, entry.items, 1
+        for _ in range(entry.pairs):
+            if entry.flags & SAME_FIELDS:
+                field = read_text(field, &name)
+            else:
+                cursor.at = read_text(cursor.at, &name)
+            cursor.at = read_text(cursor.at, &value)
+            size += _bulk_bytes(name.size) + _bulk_bytes(value.size)
+        size += _head_bytes(2) + _bulk_bytes(write_id(id, entry.id)) + _head_bytes(2 * entry.pairs) + extra_bytes
+        most -= 1
+    return size
+
+
 cdef int64_t reply_entries(Request request, Cursor* cursor, StreamId high, int64_t most) noexcept nogil:
     """Replies with an array of at most `most` entries from the cursor up to `high`; returns how many."""
     cdef size_t position = request.out_bytes

@@ -11,11 +11,12 @@ With CLAIM, XREADGROUP first returns pending entries that have been idle long en
 XREADGROUP is propagated as an XCLAIM for each delivery, an XGROUP SETID for the group's new position, and an
 XGROUP CREATECONSUMER if no XCLAIM creates a new consumer. Reading the history counts as a delivery too.
 All that takes more memory than the reply, so the deliveries are counted first unless COUNT keeps them few.
+The reply with new entries is reserved first too, since nothing would deliver them again.
 
 Source: the pages of the two commands; https://redis.io/docs/data-types/streams/.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t
+from libc.stdint cimport INT64_MAX, SIZE_MAX, int64_t
 
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.command cimport engine_handler
@@ -24,8 +25,8 @@ from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.core.shadows cimport shadow_of
 from node.engine.streams.ages cimport keep_ages, missing_ages_bytes
 from node.engine.streams.common cimport (
-    delivery_bytes, exact_id, find_stream, reply_entries, reply_entry, reply_id, rewrite_claim, rewrite_consumer, rewrite_id,
-    rewrite_integer, rewrite_position, rewrite_text,
+    delivery_bytes, exact_id, find_stream, measure_entries, reply_entries, reply_entry, reply_id, rewrite_claim,
+    rewrite_consumer, rewrite_id, rewrite_integer, rewrite_position, rewrite_text,
 )
 from node.engine.streams.groups cimport Age, Consumer, Delivery, Group, add_consumer, advance, deliver, hand_over
 from node.engine.streams.ids cimport LAST_ID, StreamId
@@ -41,6 +42,8 @@ from node.registry.spec import ACCESS, BLOCKING, READONLY, RO, WRITE, compiled
 
 cdef enum:
     NOT_CLAIMED = -1
+    STREAM_HEAD_BYTES = 128  # more than a reply has around a stream's name and entries
+    ZERO_AGES_BYTES = 8  # a new entry's idle time and delivery count, for CLAIM
     UNCOUNTED_DELIVERIES = 512
 
 
@@ -384,11 +387,24 @@ cdef size_t _needed_bytes(Request request, const Reading* asked, const Source* s
 
 
 cdef int xreadgroup(Request request) noexcept nogil:
+    return read_as_group(request, SIZE_MAX)
+
+
+cdef size_t _news_bytes(const Reading* asked, const Source* source) noexcept nogil:
+    cdef Cursor cursor
+    if source.of_history or not _has_behind(source.stream, source.group.last_id):
+        return 0
+    open_cursor(&cursor, source.stream, source.group.last_id + 1)
+    return STREAM_HEAD_BYTES + source.key.size + measure_entries(&cursor, asked.most, ZERO_AGES_BYTES if _claims(asked, source) else 0)
+
+
+cdef int read_as_group(Request request, size_t news_bytes_max) noexcept nogil:
+    """XREADGROUP, which is refused if the new entries would take more than this of its reply."""
     cdef Reading asked
     cdef Source source
     cdef int arg, replies = 0, replied = 0
     cdef int64_t due_ms = 0
-    cdef size_t position, needed_bytes = 0
+    cdef size_t position, needed_bytes = 0, news_bytes = 0
     if not _read_args(request, &asked, True):
         return 0
     for arg in range(asked.first, asked.first + asked.streams):
@@ -399,7 +415,12 @@ cdef int xreadgroup(Request request) noexcept nogil:
         if _has_reply(request, &asked, &source, &due_ms):
             replies += 1
             needed_bytes += _needed_bytes(request, &asked, &source)
+            news_bytes += _news_bytes(&asked, &source)
     if not request.has_memory(needed_bytes):
+        return 0
+    if news_bytes > news_bytes_max:
+        return request.reply_error(b"OOM not enough memory for this command")
+    if not request.reserve(news_bytes):
         return 0
     if not replies and asked.waits and (request.tries_again or not request.can_wait):
         request.waits = True

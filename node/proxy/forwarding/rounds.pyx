@@ -22,6 +22,7 @@ cdef class RoundRunner:
     cdef object _session, _rounds, _place
     cdef list _replies
     cdef Py_ssize_t _missing
+    cdef bint _is_read
 
     cdef int resume(self, error) except -1:
         cdef Callback callback
@@ -42,7 +43,7 @@ cdef class RoundRunner:
                 if link.closing:
                     callback(None)
                 else:
-                    link.ask(requests, reply_count, callback)
+                    link.ask(requests, reply_count, callback, self._is_read)
         else:
             self._session.deps.start(partial(self._wait_for, step))
         return 0
@@ -68,10 +69,10 @@ cdef class Callback:
             self.runner.resume(None)
 
 
-def run_rounds(session, rounds, place):
-    """Ends with `session.end_rounds(place, reply)`."""
+def run_rounds(session, rounds, place, bint is_read):
+    """Ends with `session.end_rounds(place, reply)`. `is_read` is as for `Link.ask`."""
     cdef RoundRunner runner = RoundRunner.__new__(RoundRunner)
-    runner._session, runner._rounds, runner._place = session, rounds, place
+    runner._session, runner._rounds, runner._place, runner._is_read = session, rounds, place, is_read
     runner.resume(None)
 
 

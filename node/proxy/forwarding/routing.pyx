@@ -15,6 +15,7 @@ from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item
 from node.base.parallel cimport ensure_node_lock
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
+from node.client.output_room cimport has_output_room
 from node.dispatch.call cimport Call
 from node.dispatch.checks cimport ADMITTED, BLOCKED, QUEUED, REJECTED, SERVED, TAKEN
 from node.engine.core.buffer cimport append
@@ -256,7 +257,7 @@ cdef class Routing(ReplyOrder):
         return self.awaited and (self.is_exclusive or self._version != self._owners.version)
 
     cdef inline bint _is_full(self) noexcept nogil:
-        return self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX
+        return self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX or not has_output_room(0)
 
     cdef PyObject* _link_for(self, int slot) except? NULL nogil:
         """NULL if none is ready."""
@@ -297,19 +298,20 @@ cdef class Routing(ReplyOrder):
             return REJECTED
         self._end_watch()
         cdef Pieces pieces = Pieces.__new__(Pieces)
+        cdef bint is_write = _is_write(call)
         try:
             if transaction == NULL:
                 pieces.add_request(call)
-                rounds = self.plan_watch(pieces) if call.command.route == WATCH else self.plan_split(self, pieces, _is_write(call))
+                rounds = self.plan_watch(pieces) if call.command.route == WATCH else self.plan_split(self, pieces, is_write)
             else:
                 pieces.add_transaction(call)
-                rounds = self.plan_exec(pieces, None if transaction.is_cross_slot else transaction.slot, _is_write(call))
+                rounds = self.plan_exec(pieces, None if transaction.is_cross_slot else transaction.slot, is_write)
                 self.client.end_transaction()
         except CommandError as refused:
             call.fail(refused.text)
             return REJECTED
         self.is_in_rounds = True
-        run_rounds(self, rounds, self.exclusive_place(call))
+        run_rounds(self, rounds, self.exclusive_place(call), not is_write)
         return TAKEN
 
     def divide(self, Pieces pieces not None, dict redirects not None):

@@ -1,0 +1,82 @@
+"""The replies that a proxy port fetches for many clients add up. Those that do not fit never end the node."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+
+from address_space import room_of
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+MB = 1 << 20
+VALUE = b"x" * 10_000
+KEYS = [b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(25)]
+
+
+def connect_many(cluster, count: int):
+    return [cluster.connect(0, ("EXISTS", *KEYS)) for _ in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("requests", "isolated"),
+    [
+        ([("MGET", *KEYS)], "no"),
+        ([("MGET", *KEYS)], "yes"),
+        ([("MULTI",), ("INCR", "{a}n"), ("MGET", *KEYS), ("EXEC",)], "yes"),
+        ([("FT.SEARCH", "i", "*", "LIMIT", 0, 75, "TIMEOUT", 0)], "no"),
+    ],
+    ids=["MGET", "isolated MGET", "transaction", "FT.SEARCH"],
+)
+def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
+    cluster = start_cluster("--cluster-proxy-transactions", isolated)
+    admin = cluster.connect(0, ("FT.CREATE", "i", "SCHEMA", "t", "TAG"))
+    admin.pipeline(*(("SET", key, VALUE) for key in KEYS))
+    admin.pipeline(*(("HSET", key + b"h", "t", "a", "v", VALUE) for key in KEYS))
+    whole, clients = admin.pipeline(*requests)[-1], connect_many(cluster, 150)
+    assert isinstance(whole, list)
+    with room_of(cluster.nodes[0].pid, 40 * MB):
+        for client in clients:
+            client.post(*requests)
+        for client in clients:
+            reply = [client.next() for _ in requests][-1]
+            assert "OOM" in reply if isinstance(reply, str) else len(reply) == len(whole)
+    assert len(admin.pipeline(*requests)[-1]) == len(whole)
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [("GET", "{a}"), ("EVAL", "return redis.call('GET', KEYS[1])", 1, "{a}")],
+    ids=["read", "script"],
+)
+def test_pipelines_of_short_replies_that_are_read_late(start_cluster, request_):
+    cluster, count = start_cluster(), 1000
+    admin, clients = cluster.connect(0, ("SET", "{a}", VALUE), request_), connect_many(cluster, 20)
+
+    def has_settled() -> bool:
+        is_any_closed = cluster.admins[0].info("stats")["client_output_buffer_limit_disconnections"] != "0"
+        return is_any_closed or int(cluster.admins[2].info("stats")["keyspace_hits"]) > count * len(clients)
+
+    with room_of(cluster.nodes[0].pid, 40 * MB):
+        for client in clients:
+            client.post(*[request_] * count)
+        wait_until(has_settled)
+        for client in clients:
+            with suppress(ConnectionError):
+                assert all((reply := client.next()) == VALUE or "OOM" in reply for _ in range(count))
+    assert admin.ask(*request_) == VALUE
+
+
+def test_the_waiting_requests_of_many_pipelines(start_cluster):
+    cluster, count = start_cluster(), 3000
+    admin, clients = cluster.connect(0, ("SET", "{a}", VALUE[:400])), connect_many(cluster, 200)
+    with room_of(cluster.nodes[0].pid, 30 * MB):
+        for client in clients:
+            with suppress(ConnectionError):
+                client.socket.sendall(b"*2\r\n$3\r\nGET\r\n$3\r\n{a}\r\n" * count)
+        for client in clients:
+            with suppress(ConnectionError):
+                assert (reply := client.next()) == VALUE[:400] or "OOM" in reply
+        assert admin.ask("PING") == b"PONG"
