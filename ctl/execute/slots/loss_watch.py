@@ -1,13 +1,11 @@
 """Notices a receiver of slots that has come back without their keys.
 
 Each group is journaled as a `SentGroup` before it moves. Nothing is checked while the same process owns it.
-Another process is asked for the keys. Clients may have deleted some, whereas a crash takes whole groups:
+Another process is asked for the keys. A missing one may be lost or deleted, so there are two decisions:
 
-- After a start from a snapshot, a group is lost if most of its sample is gone, or a tenth of its keys.
-  If less is missing, the source's file is kept with a note.
-- With an AOF or a promoted replica, it is lost only if most of its keys are gone, and they are many.
-
-Keys that may have expired never count. A loss stops the change once, since it may have no remedy.
+- If any is missing, the source's files are kept with a note, unless the whole sample may have expired.
+- If most of a group is gone, the change also stops, but only once, since there may be no remedy. An AOF or
+  a promoted replica rarely loses that much, so there the count must confirm the sample.
 """
 
 from __future__ import annotations
@@ -37,7 +35,7 @@ from node.resp.client import ReplyError
 
 SAMPLE_KEYS = 32
 NAME_BYTES_MAX = 512
-MANY_KEYS = 100
+FEW_KEYS = 10
 EXPIRY_MARGIN_S = 10
 LOOK_TIMEOUT_S = 3.0
 LAST_SAVE_POINT_S = 3600
@@ -89,7 +87,7 @@ class LossWatch:
         if not (filled := [slot for slot in slots if counts[slot]]):
             return
         replicas = [member.view for member in snapshot.replicas_of(route.target_id) if member.view]
-        databases = () if _has_aof(target) else keys_by_database(source)
+        databases = keys_by_database(source)
         group = SentGroup(
             giver=route.source_id,
             taker=route.target_id,
@@ -118,15 +116,16 @@ class LossWatch:
             if verdict == "lost":
                 lost.append(group)
             elif verdict == "unsure":
-                doubt = f"{taker.address} has restarted and lacks a few moved keys, perhaps deleted ones."
-                self._context.note_once(f"{doubt} {self._remedy([group])}")
+                doubt = "lacks some moved keys after a restart or failover, perhaps deleted or expired ones"
+                self._context.note_once(f"{taker.address} {doubt}. {self._remedy([group])}")
         if lost:
             remedy, losers = self._remedy(lost), sorted({group.taker for group in lost})
             self._journal.lost(losers)
             self._sent = [group for group in self._sent if group.taker not in losers]
             names = listed([self._context.roster.name(node) for node in losers], "has")
             slots = count(len({slot for group in lost for slot, _ in group.counts}), "slot")
-            raise CtlError(f"{names} restarted or failed over, and lost moved keys in up to {slots}", remedy)
+            loss = f"lost moved keys in up to {slots}, unless clients have deleted them"
+            raise CtlError(f"{names} restarted or failed over, and {loss}", remedy)
 
     async def abandon(self) -> None:
         """For a stopped change that will not be resumed, so no later check can follow."""
@@ -175,10 +174,6 @@ def _has_owners(group: SentGroup, giver: NodeView | None, taker: NodeView) -> bo
     return not SlotSet(dict(group.counts)) - taker.myself.slots - stayed
 
 
-def _has_aof(info: Mapping[str, str]) -> bool:
-    return info.get("aof_enabled") == "1"
-
-
 def _volatile_keys(info: Mapping[str, str]) -> int:
     """Includes hashes with fields that expire."""
     lines = ",".join(info[f"db{db}"] for db in keys_by_database(info))
@@ -211,12 +206,10 @@ async def _judge(
     slots = SlotSet(counts)
     opened = slots & SlotSet([*giver.myself.migrating, *taker.myself.migrating] if giver else ())
     moved = (slots & taker.myself.slots) | opened
-    missing = (sent := sum(counts[slot] for slot in moved)) - group.volatile_keys
+    missing = sent = sum(counts[slot] for slot in moved)
     if giver:
         missing -= sum((await count_keys(fleet, giver.address, opened)).values())
     missing -= sum((await count_keys(fleet, taker.address, moved)).values())
-    if _has_aof(taker.info) or taker.info.get("run_id") in group.replica_run_ids:
-        return "lost" if missing >= max(MANY_KEYS, sent / 2) else "present"
     found = [
         await _exists(fleet, taker.address, key)
         for key in group.sample
@@ -224,9 +217,13 @@ async def _judge(
         and (key.expires_at_s or math.inf) > time.time() + EXPIRY_MARGIN_S
         and not (giver and key.slot in opened and await _exists(fleet, giver.address, key))
     ]
-    if sum(found) < len(found) / 2 or missing > sent / 10:
+    unexpired = missing - group.volatile_keys
+    is_gone = sum(found) < len(found) / 2 or unexpired > sent / 2
+    if taker.info.get("aof_enabled") == "1" or taker.info.get("run_id") in group.replica_run_ids:
+        is_gone &= missing > max(FEW_KEYS, sent / 2)
+    if is_gone:
         return "lost"
-    return "present" if all(found) and missing <= 0 else "unsure"
+    return "present" if all(found) and (missing if found else unexpired) <= 0 else "unsure"
 
 
 async def _exists(fleet: Fleet, node: Address, key: SampledKey) -> bool:

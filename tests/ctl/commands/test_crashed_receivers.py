@@ -106,7 +106,7 @@ def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> 
     assert_recoverable(ctl, port + 1, output)
 
 
-@pytest.mark.parametrize("case", ["saved", "aof", "expired", "one deleted"])
+@pytest.mark.parametrize("case", ["saved", "aof", "expired", "one deleted", "some deleted"])
 def test_a_restart_without_a_loss_is_resumed(ctl: Any, create: Create, case: str) -> None:
     port = filled(create, *(["--appendonly", "yes", "--appendfsync", "always"] if case == "aof" else []))
     if case == "expired":
@@ -115,11 +115,49 @@ def test_a_restart_without_a_loss_is_resumed(ctl: Any, create: Create, case: str
         ctl(*reshard(port), status=1)
     if case == "one deleted":
         assert send(port + 1, f"DEL {min(KEYS, key=lambda key: key_slot(key.encode()))}")
-    if case in ("saved", "one deleted"):
+    if case == "some deleted":
+        send(port + 1, *(f"DEL {key}" for key in sorted(send(port + 1, "KEYS k*"))[::5]))
+    if case in ("saved", "one deleted", "some deleted"):
         send(port + 1, "SAVE")
     restart(ctl, port + 1)
-    assert ("is kept as" in ctl("resume")) == (case == "one deleted")
+    assert ("is kept as" in ctl("resume")) == case.endswith("deleted")
     assert not [*ctl.directory.rglob("before-move")]
+
+
+@pytest.mark.parametrize(("left", "status"), [(0, 1), (0.7, 0)])
+def test_a_truncated_aof_is_noticed(ctl: Any, create: Create, left: float, status: int) -> None:
+    port = filled(create, "--appendonly", "yes", "--appendfsync", "always")
+    send(port, *(f"EXPIRE {key} 100000" for key in KEYS))
+    with after(KeyMover, "move", interrupt):
+        ctl(*reshard(port), "--no-atomic", status=1)
+    crash(ctl, port + 1)
+    [aof] = (ctl.directory / str(port + 1)).rglob("*.incr.aof")
+    os.truncate(aof, int(aof.stat().st_size * left))
+    ctl("start")
+    output = ctl("resume", status=status)
+    if status:
+        ctl("resume")
+    assert_recoverable(ctl, port + 1, output)
+
+
+def test_a_lagging_replica_that_takes_over_is_noticed(ctl: Any, create: Create) -> None:
+    port = create(4, 1, "--", "--save", "3600 1", "--repl-diskless-sync-delay", "0")
+    send(port, *(f"SET {key} kept" for key in KEYS), "SAVE")
+    replica = send(port + 1, "INFO")["slave0"]["port"]
+
+    def fail() -> None:
+        crash(ctl, port + 1)
+        interrupt()
+
+    send(replica, "CONFIG SET masterauth wrong", "CLIENT KILL TYPE master")
+    with after(KeyMover, "move", fail):
+        ctl(*reshard(port), "--no-atomic", status=1)
+    send(replica, "CLUSTER FAILOVER TAKEOVER")
+    wait_until(lambda: str(send(port, "CLUSTER NODES")).count("master -") == 3)
+    output = ctl("resume", status=1)
+    assert "lost moved keys" in output
+    [kept] = ctl.directory.rglob("kept-*")
+    assert kept.name in output
 
 
 def test_the_autopilot_keeps_the_file(ctl: Any, create: Create, tmp_path: Path) -> None:
