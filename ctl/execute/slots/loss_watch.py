@@ -55,7 +55,7 @@ class LossWatch:
         self._sent = list(sent)
         self.recorded: list[SentGroup] = []  # by this run, including those that were lost
         self._run_ids: dict[str, str] = {}
-        self._held: set[str] = set()
+        self._files: dict[str, SourceFiles] = {}
 
     async def begin(self, *, is_new: bool) -> None:
         """A new change may find the links of one that has no journal, such as an autopilot's."""
@@ -81,9 +81,9 @@ class LossWatch:
                 self._run_ids[node] = run_id
                 if any(group.taker in shard and group.run_id != run_id for group in self._sent):
                     await self.check(await self._context.look(), shard)
-        if route.source_id not in self._held:
-            self._held.add(route.source_id)
-            SourceFiles(self._context.local, [route.source_id]).hold()
+        if route.source_id not in self._files:
+            self._files[route.source_id] = SourceFiles(self._context.local, [route.source_id])
+        self._files[route.source_id].hold()
         if not (filled := [slot for slot in slots if counts[slot]]):
             return
         replicas = [member.view for member in snapshot.replicas_of(route.target_id) if member.view]

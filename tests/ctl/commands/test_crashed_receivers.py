@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -158,6 +159,20 @@ def test_a_lagging_replica_that_takes_over_is_noticed(ctl: Any, create: Create) 
     assert "lost moved keys" in output
     [kept] = ctl.directory.rglob("kept-*")
     assert kept.name in output
+
+
+def test_a_snapshot_from_the_middle_of_a_move_is_kept_too(ctl: Any, create: Create) -> None:
+    port = filled(create)
+    with after(AtomicMover, "move", interrupt):
+        ctl(*reshard(port), status=1)
+    send(port, *(f"SET {key} newer" for key in send(port, "KEYS k*")), "SAVE")
+    expected = {key: send(node, f"GET {key}") for node in (port, port + 1) for key in send(node, "KEYS k*")}
+    with after(AtomicMover, "move", lambda: restart(ctl, port + 1)):
+        output = ctl("resume", status=1)
+    ctl("resume")
+    for kept in re.findall(r"\S+/kept-\S+\.rdb", output):
+        ctl("import", kept, "--skip-existing", "--yes")
+    assert {key: send(port + 1, f"GET {key}") for key in KEYS} == expected
 
 
 def test_the_autopilot_keeps_the_file(ctl: Any, create: Create, tmp_path: Path) -> None:
