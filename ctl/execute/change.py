@@ -526,7 +526,7 @@ class ChangeRunner:
         for move in moves:
             node = self._context.primary(snapshot, move.source if backward else move.target).node_id
             owners.update(dict.fromkeys(move.slots, node))
-        await self.losses.check(snapshot)
+        await self.losses.check(snapshot, is_final=True)
         return owners
 
     async def _result(self, direction: Callable[[], Awaitable[None]]) -> ChangeResult:

@@ -40,6 +40,7 @@ EXPIRY_MARGIN_S = 10
 LOOK_TIMEOUT_S = 3.0
 LAST_SAVE_POINT_S = 3600
 NO_TTL, NO_KEY = -1, -2
+FATE = "restarted, failed over or left"
 COPY_NOW = (
     "The source's snapshot has the keys that it had saved, until its next save or sync. Copy that file now; "
     "`ctl cluster import FILE --skip-existing` brings them back."
@@ -55,6 +56,7 @@ class LossWatch:
         self._sent = list(sent)
         self.recorded: list[SentGroup] = []  # by this run, including those that were lost
         self._run_ids: dict[str, str] = {}
+        self._seen: set[str] = set()  # the takers that have answered in this run
         self._files: dict[str, SourceFiles] = {}
 
     async def begin(self, *, is_new: bool) -> None:
@@ -100,24 +102,35 @@ class LossWatch:
         self._journal.sent(group)
         self._sent.append(group)
         self.recorded.append(group)
+        self._seen.add(group.taker)
 
-    async def check(self, snapshot: ClusterSnapshot, takers: Collection[str] | None = None) -> None:
-        """Raises if a receiver has lost keys. Those that are down are left for a later check."""
+    async def check(
+        self, snapshot: ClusterSnapshot, takers: Collection[str] | None = None, *, is_final: bool = False
+    ) -> None:
+        """Raises if a receiver has lost keys. Those that are down are left for a later check. A final one
+        asks the present owners of their slots instead, unless this run has taken the keys back.
+        """
         lost: list[SentGroup] = []
+        fleet, running = self._context.fleet, {view.info.get("run_id", "") for view in snapshot.views}
         for group in [each for each in self._sent if takers is None or each.taker in takers]:
-            taker = self._primary(snapshot, group.taker)
-            if taker is None or taker.info.get("run_id", "") == group.run_id:
-                continue
-            giver = self._primary(snapshot, group.giver)
-            verdict = await _judge(self._context.fleet, group, giver, taker)
-            if verdict != "lost" and _has_owners(group, giver, taker):  # later deletions are no loss
-                checked = group._replace(run_id=taker.info.get("run_id", ""))
-                self._sent = [checked if each is group else each for each in self._sent]
-            if verdict == "lost":
+            taker, verdicts = self._primary(snapshot, group.taker), []
+            if taker or group.run_id in running:
+                self._seen.add(group.taker)
+            if taker and taker.info.get("run_id", "") != group.run_id:
+                giver = self._primary(snapshot, group.giver)
+                verdicts = [await _judge(fleet, group, giver, taker)]
+                if "lost" not in verdicts and _has_owners(group, giver, taker):  # later deletions are no loss
+                    checked = group._replace(run_id=taker.info.get("run_id", ""))
+                    self._sent = [checked if each is group else each for each in self._sent]
+            elif is_final and group.taker not in self._seen:
+                verdicts = [await _judge(fleet, group, None, owner) for owner in _owners(snapshot, group)]
+            if "lost" in verdicts:
                 lost.append(group)
-            elif verdict == "unsure":
-                doubt = "lacks some moved keys after a restart or failover, perhaps deleted or expired ones"
-                self._context.note_once(f"{taker.address} {doubt}. {self._remedy([group])}")
+            elif "unsure" in verdicts:
+                doubt = (
+                    f"{self._context.roster.name(group.taker)} has {FATE}, and some moved keys are missing"
+                )
+                self._context.note_once(f"{doubt}, perhaps deleted or expired ones. {self._remedy([group])}")
         if lost:
             remedy, losers = self._remedy(lost), sorted({group.taker for group in lost})
             self._journal.lost(losers)
@@ -125,7 +138,7 @@ class LossWatch:
             names = listed([self._context.roster.name(node) for node in losers], "has")
             slots = count(len({slot for group in lost for slot, _ in group.counts}), "slot")
             loss = f"lost moved keys in up to {slots}, unless clients have deleted them"
-            raise CtlError(f"{names} restarted or failed over, and {loss}", remedy)
+            raise CtlError(f"{names} {FATE}, and {loss}", remedy)
 
     async def abandon(self) -> None:
         """For a stopped change that will not be resumed, so no later check can follow."""
@@ -162,11 +175,15 @@ async def require_moved_keys(fleet: Fleet, snapshot: ClusterSnapshot, groups: It
     """Checks the groups of abandoned changes once the cluster has settled. Raises CtlError."""
     running = {view.info.get("run_id", "") for view in snapshot.views}
     for group in (each for each in groups if each.run_id not in running):
-        slots = SlotSet(dict(group.counts))
-        for owner in (view for view in snapshot.views if view.myself.slots & slots):
+        for owner in _owners(snapshot, group):
             if owner.myself.node_id != group.giver and await _judge(fleet, group, None, owner) == "lost":
                 text = f"{owner.address} lacks keys that were lost when a receiver of slots failed"
                 raise CtlError(text, "The log above says which file may still have them.")
+
+
+def _owners(snapshot: ClusterSnapshot, group: SentGroup) -> list[NodeView]:
+    slots = SlotSet(dict(group.counts))
+    return [view for view in snapshot.views if view.myself.slots & slots]
 
 
 def _has_owners(group: SentGroup, giver: NodeView | None, taker: NodeView) -> bool:

@@ -175,6 +175,20 @@ def test_a_snapshot_from_the_middle_of_a_move_is_kept_too(ctl: Any, create: Crea
     assert {key: send(port + 1, f"GET {key}") for key in KEYS} == expected
 
 
+def test_a_rollback_without_the_receiver_keeps_the_file(ctl: Any, create: Create) -> None:
+    port = filled(create)
+    with after(AtomicMover, "move", interrupt):
+        ctl(*reshard(port), status=1)
+    receiver = send(port + 1, "CLUSTER MYID")
+    crash(ctl, port + 1)
+    send(port, f"CLUSTER FORGET {receiver}", "CLUSTER ADDSLOTSRANGE 0 127 8192 16383")
+    wait_until(lambda: "cluster_state:ok" in send(port, "CLUSTER INFO"))
+    output = ctl("rollback", "--yes", status=1)
+    assert "lost moved keys" in output
+    ctl("rollback", "--yes")
+    assert_recoverable(ctl, port, output)
+
+
 def test_the_autopilot_keeps_the_file(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = filled(create)
     send(port + 1, *(f"SET {n} kept" for n in range(2000) if key_slot(b"%d" % n) >= 8192), "SAVE")
