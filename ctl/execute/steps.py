@@ -20,6 +20,7 @@ from ctl.execute.local import membership as local_growth
 from ctl.execute.local.cluster import LocalCluster, kept_files, wait_ready
 from ctl.execute.local.first_aof import loaded_aof
 from ctl.execute.local.node_files import save_data
+from ctl.execute.local.old_files import move_kept_copies
 from ctl.execute.local.ports import require_free
 from ctl.execute.local.reservations import reserved_ports
 from ctl.execute.local.save_state import keeping_edits, save_state
@@ -174,7 +175,15 @@ async def _stop(context: ChangeContext, step: Stop) -> None:
         require_outsider(await context.look(), step.address)
         for note in kept_files(_local(context), [step.address.port]):
             context.note(note)
-    context.local = await local_growth.end_node(_local(context), step.address.port, remove=step.remove)
+    context.local = await _end_node(context, step.address.port, remove=step.remove)
+
+
+async def _end_node(context: ChangeContext, port: int, *, remove: bool) -> LocalCluster:
+    """Copies that this change has kept in the node's directory outlast it. Raises CtlError."""
+    cluster = _local(context)
+    for node in (each for each in cluster.nodes if remove and each.port == port):
+        move_kept_copies(cluster, node, lambda event: context.note(event.text))
+    return await local_growth.end_node(cluster, port, remove=remove)
 
 
 async def _copy_users(context: ChangeContext, step: CopyUsers) -> None:
@@ -369,7 +378,7 @@ async def _leave(context: ChangeContext, step: Leave) -> None:
         await _save_successors(context, snapshot, member)
     is_reused = any(v.address == step.address and v.myself.node_id != step.node for v in snapshot.views)
     if step.address is not None and step.stop and not is_reused:
-        await local_growth.end_node(_local(context), step.address.port, remove=context.delete_first)
+        await _end_node(context, step.address.port, remove=context.delete_first)
         context.seeds = tuple(address for address in addresses(snapshot) if address != step.address)
         snapshot = await context.look()
     elif step.address is not None and step.address not in addresses(snapshot):

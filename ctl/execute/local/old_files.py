@@ -28,7 +28,7 @@ import math
 import re
 import shutil
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -342,7 +342,7 @@ async def _saved_path(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> P
     return data_paths(cluster.conf_path(node))[0]
 
 
-def move_kept_copies(cluster: LocalCluster, node: LocalNode, on_event: OnEvent) -> None:
+def move_kept_copies(cluster: LocalCluster, node: LocalNode, on_event: Callable[[Note], None]) -> None:
     """Moves them from a node's directory, which is about to be deleted, to the cluster's. Raises CtlError."""
     for kept in sorted(cluster.node_directory(node).rglob("kept-*")):
         try:

@@ -107,6 +107,13 @@ def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> 
     assert_recoverable(ctl, port + 1, output)
 
 
+def test_a_file_that_is_kept_during_a_removal_outlasts_the_node(ctl: Any, create: Create) -> None:
+    port = filled(create)
+    send(port + 1, "ACL SETUSER default -bgsave")
+    output = ctl("remove-node", str(port), "--yes")
+    assert_recoverable(ctl, port + 1, output)
+
+
 @pytest.mark.parametrize("case", ["saved", "aof", "expired", "one deleted", "some deleted"])
 def test_a_restart_without_a_loss_is_resumed(ctl: Any, create: Create, case: str) -> None:
     port = filled(create, *(["--appendonly", "yes", "--appendfsync", "always"] if case == "aof" else []))
@@ -167,8 +174,10 @@ def test_a_snapshot_from_the_middle_of_a_move_is_kept_too(ctl: Any, create: Crea
         ctl(*reshard(port), status=1)
     send(port, *(f"SET {key} newer" for key in send(port, "KEYS k*")), "SAVE")
     expected = {key: send(node, f"GET {key}") for node in (port, port + 1) for key in send(node, "KEYS k*")}
-    with after(AtomicMover, "move", lambda: restart(ctl, port + 1)):
-        output = ctl("resume", status=1)
+    with after(AtomicMover, "move", interrupt):
+        ctl("resume", status=1)
+    restart(ctl, port + 1)
+    output = ctl("resume", status=1)
     ctl("resume")
     for kept in re.findall(r"\S+/kept-\S+\.rdb", output):
         ctl("import", kept, "--skip-existing", "--yes")
