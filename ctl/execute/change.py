@@ -59,6 +59,7 @@ from ctl.plan.change import (
     check_current,
     is_lasting,
     undo_of,
+    with_successors,
 )
 from ctl.plan.findings.finding import a_change
 from ctl.plan.open_moves import plan_leftover
@@ -297,7 +298,7 @@ async def locked_context(
             yield ChangeContext(
                 deployment=deployment,
                 seeds=seeds,
-                roster=change.roster,
+                roster=with_successors(change, snapshot),
                 local=where.local,
                 timeout_s=where.timeout_s,
                 check_lock=lock.check,

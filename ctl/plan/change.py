@@ -367,6 +367,26 @@ def is_lasting(step: Step) -> bool:
         return True
 
 
+def with_successors(change: Change, snapshot: ClusterSnapshot) -> Roster:
+    """The roster, plus the replicas that joined after the plan and have taken over at an end of a move.
+
+    Such a node belongs to the one shard that has no slots now, and that could have had all of its slots.
+    """
+    roster = change.roster
+    ends = {node for move in change.moves for node in (move.source, move.target)}
+    reach = {end: seat.slots if (seat := roster.seat(end)) else SlotSet() for end in ends}
+    for move in change.moves:
+        reach[move.target] |= move.slots
+    owners = {owner.node_id for owner in snapshot.slot_owners}
+    vacant = [end for end in ends if owners.isdisjoint(roster.shard_of(end))]
+    seats = list(roster.seats)
+    for new in (m for m in snapshot.slot_owners if m.node_id not in ends and not roster.seat(m.node_id)):
+        former = [end for end in vacant if not new.line.slots - reach[end]]
+        if len(former) == 1:
+            seats.append(PlannedNode(new.node_id, new.name, former[0], SlotSet()))
+    return Roster(tuple(seats), roster.voters)
+
+
 def check_current(change: Change, snapshot: ClusterSnapshot) -> None:
     """Raises PlanError if the plan was made for another cluster, or the cluster has changed since."""
     if not change.roster.knows(snapshot):

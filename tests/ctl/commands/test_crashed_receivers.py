@@ -168,6 +168,18 @@ def test_a_lagging_replica_that_takes_over_is_noticed(ctl: Any, create: Create) 
     assert kept.name in output
 
 
+@pytest.mark.parametrize(("verb", "end"), [("resume", 1), ("rollback", 0)])
+def test_a_replica_that_joined_meanwhile_may_take_over(ctl: Any, create: Create, verb: str, end: int) -> None:
+    port = filled(create, "--repl-diskless-sync-delay", "0")
+    with after(AtomicMover, "move", interrupt):
+        ctl(*reshard(port), status=1)
+    ctl("add-node", "--replica-of", str(port + end), "--yes")
+    new = ctl.cluster.nodes[-1].port
+    ctl("failover", str(new))
+    ctl(verb, "--yes")
+    assert sorted(send(new, "KEYS k*")) == sorted(KEYS)
+
+
 def test_a_snapshot_from_the_middle_of_a_move_is_kept_too(ctl: Any, create: Create) -> None:
     port = filled(create)
     with after(AtomicMover, "move", interrupt):
