@@ -73,6 +73,11 @@ def cannot_append(info: Mapping[str, str]) -> bool:
     return info.get("aof_enabled") == "1" and info.get("aof_last_write_status") == "err"
 
 
+def has_failing_aof(info: Mapping[str, str]) -> bool:
+    """Whether new keys would not reach the AOF of a node with this INFO."""
+    return cannot_append(info) or lacks_aof(info)
+
+
 def may_be_writing_first(info: Mapping[str, str], aof: Path | None) -> bool:
     """Whether a node with this INFO may be busy with its first AOF."""
     return info.get("aof_enabled") == "1" and _is_busy(info) and not _is_routine(info, aof)

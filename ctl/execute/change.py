@@ -528,6 +528,7 @@ class ChangeRunner:
             node = self._context.primary(snapshot, move.source if backward else move.target).node_id
             owners.update(dict.fromkeys(move.slots, node))
         await self.losses.check(snapshot, is_final=True)
+        self.losses.require_appended(snapshot)
         return owners
 
     async def _result(self, direction: Callable[[], Awaitable[None]]) -> ChangeResult:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import trio
 
 from ctl.errors import CtlError, PausedError, RevertedError, UnreachableError
-from ctl.execute.aof import NoAofError, await_aof, cannot_append, lacks_aof
+from ctl.execute.aof import NoAofError, await_aof, has_failing_aof
 from ctl.execute.bus_probe import connects_over_tls
 from ctl.execute.context import ChangeContext, addresses
 from ctl.execute.create import with_new_id
@@ -536,7 +536,7 @@ async def _replace_aof(context: ChangeContext, member: Member) -> None:
     if await readable_settings(context.fleet, node, "save") == {"save": ""}:
         context.note_once("Without an AOF or save points, a restart loses a node's keys.")
         return
-    if cannot_append(before) or lacks_aof(before):
+    if has_failing_aof(before):
         context.note_once(f"A restart of {node} loses keys until you repair its disk and send BGSAVE.")
         return
     context.say(f"save {node}")

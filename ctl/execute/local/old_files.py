@@ -35,7 +35,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ctl.errors import CtlError
-from ctl.execute.aof import cannot_append, lacks_aof
+from ctl.execute.aof import has_failing_aof
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.local.baseline import is_edited
 from ctl.execute.local.cluster import LocalCluster, LocalNode, is_own, load
@@ -313,7 +313,7 @@ async def _is_spare(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> boo
 def _cannot_persist(info: dict[str, str]) -> bool:
     """Whether a node with this INFO fails to write the file that it would start from."""
     if info.get("aof_enabled") == "1":
-        return cannot_append(info) or lacks_aof(info)
+        return has_failing_aof(info)
     return info.get("rdb_last_bgsave_status") == "err"
 
 

@@ -26,6 +26,7 @@ from ctl.execute.flushes import read_info
 from ctl.execute.gather import refused
 from ctl.execute.journal import Journal, SampledKey, SentGroup
 from ctl.execute.slots.estimate import count_keys
+from ctl.execute.slots.receivers import require_working_aof
 from ctl.execute.slots.slot_move import AGREE_TIMEOUT_S, RETRY_PAUSE_S, MoveRoute
 from ctl.execute.slots.source_files import SourceFiles
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, keys_by_database
@@ -83,10 +84,12 @@ class LossWatch:
                 self._run_ids[node] = run_id
                 if any(group.taker in shard and group.run_id != run_id for group in self._sent):
                     await self.check(await self._context.look(), shard)
+        if filled := [slot for slot in slots if counts[slot]]:
+            self._require_aof(route.target_id, target)
         if route.source_id not in self._files:
             self._files[route.source_id] = SourceFiles(self._context.local, [route.source_id])
         self._files[route.source_id].hold()
-        if not (filled := [slot for slot in slots if counts[slot]]):
+        if not filled:
             return
         replicas = [member.view for member in snapshot.replicas_of(route.target_id) if member.view]
         databases = keys_by_database(source)
@@ -139,6 +142,19 @@ class LossWatch:
             slots = count(len({slot for group in lost for slot, _ in group.counts}), "slot")
             loss = f"lost moved keys in up to {slots}, unless clients have deleted them"
             raise CtlError(f"{names} {FATE}, and {loss}", remedy)
+
+    def require_appended(self, snapshot: ClusterSnapshot) -> None:
+        """Raises if a receiver that still has moved keys cannot write its AOF."""
+        for node in sorted({group.taker for group in self._sent}):
+            slots = SlotSet(slot for group in self._sent if group.taker == node for slot, _ in group.counts)
+            if (taker := self._primary(snapshot, node)) and taker.myself.slots & slots:
+                self._require_aof(node, taker.info)
+
+    def _require_aof(self, taker: str, info: Mapping[str, str]) -> None:
+        givers = {group.giver for group in self._sent if group.taker == taker}
+        require_working_aof(
+            self._context.roster.name(taker), info, lambda: SourceFiles(self._context.local, givers).keep()
+        )
 
     async def abandon(self) -> None:
         """For a stopped change that will not be resumed, so no later check can follow."""

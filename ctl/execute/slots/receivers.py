@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 
 import trio
 
 from ctl.errors import CtlError
+from ctl.execute.aof import has_failing_aof
 from ctl.execute.context import ChangeContext
 from ctl.execute.journal import AUTOPILOT
 from ctl.execute.local.node_files import save_data
 from ctl.execute.settings import readable_settings
 from ctl.snapshot import ClusterSnapshot, NodeView
 from node.resp.client import ReplyError
+
+
+def require_working_aof(name: str, info: Mapping[str, str], remedy: Callable[[], str] = str) -> None:
+    """Raises CtlError for a receiver with this INFO whose moved keys would be only in memory."""
+    if has_failing_aof(info):
+        hint = f"Repair its disk, and do not restart it before its AOF works again. {remedy()}"
+        raise CtlError(f"{name} cannot write its AOF, so moved keys would be in no file", hint.strip())
 
 
 async def relies_on_snapshots(context: ChangeContext, node: NodeView) -> bool:

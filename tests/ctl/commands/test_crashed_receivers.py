@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import resource
 import signal
 import subprocess
 import sys
@@ -146,6 +147,25 @@ def test_a_truncated_aof_is_noticed(ctl: Any, create: Create, left: float, statu
     if status:
         ctl("resume")
     assert_recoverable(ctl, port + 1, output)
+
+
+@pytest.mark.parametrize("verb", ["remove-node", "reshard"])
+def test_a_receiver_that_cannot_append_stops_the_change(ctl: Any, create: Create, verb: str) -> None:
+    port = filled(create, "--appendonly", "yes", "--appendfsync", "no")
+    wait_until(lambda: not send(port + 1, "INFO")["aof_rewrite_in_progress"])
+    pid, limits = send(port + 1, "INFO")["process_id"], resource.getrlimit(resource.RLIMIT_FSIZE)
+    send(port, f"SET {{{KEYS[0]}}}large {'x' * 300_000}")
+    resource.prlimit(pid, resource.RLIMIT_FSIZE, (200_000, limits[1]))
+    try:
+        change = reshard(port) if verb == "reshard" else [verb, str(port), "--yes"]
+        assert "cannot write its AOF" in ctl(*change, status=1)
+        assert "cannot write its AOF" in ctl("resume", status=1)
+        if verb == "reshard":
+            assert "cannot write its AOF" in ctl(*change[:-2], "5000", "--dry-run", status=1)
+    finally:
+        resource.prlimit(pid, resource.RLIMIT_FSIZE, limits)
+    wait_until(lambda: send(port + 1, "INFO")["aof_last_write_status"] == "ok")
+    ctl("resume")
 
 
 def test_a_lagging_replica_that_takes_over_is_noticed(ctl: Any, create: Create) -> None:
