@@ -43,8 +43,8 @@ LAST_SAVE_POINT_S = 3600
 NO_TTL, NO_KEY = -1, -2
 FATE = "restarted, failed over or left"
 COPY_NOW = (
-    "The source's snapshot has the keys that it had saved, until its next save or sync. Copy that file now; "
-    "`ctl cluster import FILE --skip-existing` brings them back."
+    "The source's snapshot has the keys that it had saved, until its next save or sync. So has its AOF, "
+    "up to their deletion. Copy those files now; `ctl cluster import FILE --skip-existing` brings keys back."
 )
 
 
@@ -88,7 +88,7 @@ class LossWatch:
             self._require_aof(route.target_id, target)
         if route.source_id not in self._files:
             self._files[route.source_id] = SourceFiles(self._context.local, [route.source_id])
-        self._files[route.source_id].hold()
+        self._files[route.source_id].hold(has_aof=source.get("aof_enabled") == "1")
         if not filled:
             return
         replicas = [member.view for member in snapshot.replicas_of(route.target_id) if member.view]

@@ -1,11 +1,13 @@
-"""Holds on to the snapshots of local sources during a move. A hard link outlasts their saves and syncs.
+"""Holds on to the data files of local sources during a move. A hard link outlasts their saves and syncs.
 
 A source may save meanwhile. Each snapshot then has newer keys, but lacks those that have already moved.
-To bound the disk space, only the first and the latest two are held: a receiver has save points too.
+An AOF logs their deletion, so it is held with its size before each group, and cut there if it is kept.
+To bound the disk space, only the first and the latest two are held: a receiver writes its files too.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import time
@@ -15,36 +17,40 @@ from pathlib import Path
 
 from ctl.errors import CtlError
 from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.node_files import data_paths, keep_copy
+from ctl.execute.local.node_files import data_paths, files_in, keep_copy
 
 FOLDER = "before-move"
 LATEST_MAX = 2
+SIZES = "sizes.json"
 
 
 class SourceFiles:
     """The links of the nodes with these IDs; by default, of all."""
 
     def __init__(self, cluster: LocalCluster | None, ids: Collection[str] | None = None) -> None:
-        self._folders: dict[Path, Path] = {}
+        self._files: list[tuple[Path, Path]] = []  # a snapshot and an AOF's folder
         if cluster is None:
             return
         for node in filter(cluster.has_files, cluster.nodes):
             with suppress(CtlError):  # unreadable files prevent no move
                 if ids is None or cluster.node_id(node) in ids:
-                    file = data_paths(cluster.conf_path(node))[0]
-                    self._folders[file] = file.parent / FOLDER
+                    snapshot, aof, _ = data_paths(cluster.conf_path(node))
+                    self._files.append((snapshot, aof))
 
-    def hold(self) -> None:
-        """Links the present snapshots. A broken disk may be the reason for the move, so it is no error."""
-        for file, folder in self._folders.items():
+    def hold(self, *, has_aof: bool) -> None:
+        """Links the present files. A broken disk may be the reason for the move, so it is no error."""
+        for snapshot, aof in self._files:
+            links = _links_in(folder := snapshot.parent / FOLDER)
+            number = _number(links[-1]) + 1 if links else 1
             with suppress(OSError):
-                target, links = file.resolve(strict=True), _links_in(folder)
-                if any(map(target.samefile, links)):
-                    continue
-                folder.mkdir(mode=0o750, exist_ok=True)
-                os.link(target, folder / f"{_number(links[-1]) + 1 if links else 1}-{file.name}")
+                if not (has_aof and _link_aof(aof, folder / f"{number}-{aof.name}")):
+                    target = snapshot.resolve(strict=True)
+                    if any(map(target.samefile, links)):
+                        continue
+                    folder.mkdir(mode=0o750, exist_ok=True)
+                    os.link(target, folder / f"{number}-{snapshot.name}")
                 for link in links[1 : 1 - LATEST_MAX]:
-                    link.unlink()
+                    (shutil.rmtree if link.is_dir() else os.unlink)(link)
 
     def age_s(self) -> float:
         """The longest time since a node's latest link was made; 0 without any."""
@@ -52,18 +58,53 @@ class SourceFiles:
 
     def keep(self) -> str:
         """Makes the files last. Returns a sentence that names them, if there are any. Raises CtlError."""
-        kept = [str(keep_copy(link, link.parent.parent)) for link in self._held()]
+        kept = [str(keep_copy(_cut(link), link.parent.parent)) for link in self._held()]
         order = " for each, in this order," if len(kept) > 1 else ""
         remedy = f"`ctl cluster import FILE --skip-existing`{order} brings missing keys back"
         return f"The data from before the move is kept as {' and '.join(kept)}; {remedy}." if kept else ""
 
     def release(self) -> None:
-        for folder in self._folders.values():
-            shutil.rmtree(folder, ignore_errors=True)
+        for snapshot, _ in self._files:
+            shutil.rmtree(snapshot.parent / FOLDER, ignore_errors=True)
 
     def _held(self) -> list[Path]:
         """Each node's latest link comes first."""
-        return [link for folder in self._folders.values() for link in reversed(_links_in(folder))]
+        return [link for snapshot, _ in self._files for link in reversed(_links_in(snapshot.parent / FOLDER))]
+
+
+def _link_aof(aof: Path, link: Path) -> bool:
+    """Returns whether it could. A first rewrite leaves no manifest, and another volume allows no links."""
+    try:
+        files = [file for file in files_in(aof) if not file.name.startswith("temp-")]
+        if not any(file.suffix == ".manifest" for file in files):
+            return False
+        link.parent.mkdir(mode=0o750, exist_ok=True)
+        link.mkdir(mode=0o750)
+        sizes = {file.name: file.stat().st_size for file in files if file.name.endswith(".incr.aof")}
+        (link / SIZES).write_text(json.dumps(sizes))
+        for file in files:
+            os.link(file, link / file.name)
+    except OSError:
+        shutil.rmtree(link, ignore_errors=True)
+        return False
+    return True
+
+
+def _cut(link: Path) -> Path:
+    """Replaces the growing files of a held AOF by copies of their former size. Raises CtlError."""
+    partial = link / "temp-copy"
+    try:
+        if link.is_dir() and (link / SIZES).exists():
+            for name, size_bytes in json.loads((link / SIZES).read_text() or "{}").items():
+                with suppress(FileNotFoundError):  # ctl was killed while it made the links
+                    shutil.copy(link / name, partial)
+                    os.truncate(partial, min(size_bytes, partial.stat().st_size))
+                    partial.replace(link / name)
+            (link / SIZES).unlink()
+    except OSError as error:
+        partial.unlink(missing_ok=True)
+        raise CtlError(f"cannot keep a copy of {link}: {error}") from error
+    return link
 
 
 def _links_in(folder: Path) -> list[Path]:

@@ -136,6 +136,7 @@ def test_a_restart_without_a_loss_is_resumed(ctl: Any, create: Create, case: str
 @pytest.mark.parametrize(("left", "status"), [(0, 1), (0.7, 0)])
 def test_a_truncated_aof_is_noticed(ctl: Any, create: Create, left: float, status: int) -> None:
     port = filled(create, "--appendonly", "yes", "--appendfsync", "always")
+    (ctl.directory / str(port) / "dump.rdb").unlink()
     send(port, *(f"EXPIRE {key} 100000" for key in KEYS))
     with after(KeyMover, "move", interrupt):
         ctl(*reshard(port), "--no-atomic", status=1)
