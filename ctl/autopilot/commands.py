@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -111,8 +112,9 @@ def command(file: Path | None, grace_period: float | None, yes: bool, as_json: b
 def _locate(spec: Spec, options: dict[str, Any], *, may_create: bool) -> tuple[ChangeTarget, Path | None]:
     """The cluster, and its directory if it is local and has yet to be created. Raises UsageError."""
     addr, directory, user, password = (options[name] for name in ("addr", "directory", "user", "password"))
-    if spec.has_empty_pool and seeds_of(addr) and not is_typed("addr"):
-        hint = "List them, or give --addr if the file is meant for the cluster of SHOAL_ADDR."
+    is_exported = os.environ.get("SHOAL_ADDR") or os.environ.get("SHOAL_DIR")
+    if spec.has_empty_pool and is_exported and not (is_typed("addr") or is_typed("directory")):
+        hint = "List them, or give --addr or --dir if it is meant for the cluster of SHOAL_ADDR or SHOAL_DIR."
         raise UsageError("the file's list of nodes is empty", hint)
     if spec.nodes and not is_typed("addr"):
         addr = _listed_in(spec, seeds_of(addr))

@@ -95,6 +95,7 @@ def test_the_nodes_of_the_file_override_an_exported_address(ctl: Any, tmp_path: 
         exported, [own] = production.nodes[0].address, staging.nodes
         file = declare(tmp_path, shards=1, replicas=0, nodes=[])
         assert "list of nodes is empty" in ctl("autopilot", file, *ONCE, SHOAL_ADDR=exported, status=2)
+        assert "list of nodes is empty" in ctl("autopilot", file, *ONCE, status=2)  # with SHOAL_DIR
         file = declare(tmp_path, shards=1, replicas=0, nodes=[own.address])
         assert "move" in ctl("autopilot", file, "--dry-run", "--addr", exported)
         said = ctl("autopilot", file, *ONCE, SHOAL_ADDR=exported)
