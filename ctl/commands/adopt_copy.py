@@ -28,7 +28,7 @@ from ctl.render.console import say
 from ctl.render.formatting import plural
 from ctl.render.program_name import as_typed
 
-EMPTY = "their keys were only in memory. Run `ctl cluster call save` before you copy the files."
+EMPTY = "their keys were only in memory. Send SAVE to the original nodes before you copy their files."
 
 
 @click.command("adopt-copy", cls=Verb, example="ctl cluster adopt-copy --dir data/staging")

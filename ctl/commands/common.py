@@ -30,13 +30,12 @@ from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
 from ctl.render.console import say
-from ctl.render.program_name import as_typed
+from ctl.render.program_name import ADDRESSES, as_typed, for_this_cluster
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, pinned
 from ctl.text import one_line, without_urls
 
 DEFAULT_DIRECTORY = "data/shoal"
 TLS = "ctl.tls"
-ADDRESSES = "ctl.addresses"
 STOPPING_NOTICE_S = 0.7
 STOPPING = "ctl: stopping after the current step"
 ANSWER_WITHIN_S = 2.0
@@ -97,23 +96,9 @@ class Verb(click.Command):
         try:
             return super().invoke(ctx)
         except CtlError as error:
-            _end(ctx, error.text, _for_this_cluster(ctx, error.hint), error.status)
+            _end(ctx, error.text, for_this_cluster(error.hint), error.status)
         except (KeyboardInterrupt, click.Abort):
             _end(ctx, "interrupted", "", EXIT_INTERRUPTED)
-
-
-def _for_this_cluster(ctx: click.Context, hint: str) -> str:
-    """Adds an explicit --addr or --dir to the verbs in a hint, to target the same cluster."""
-    for name, option, verbs in (
-        ("addr", "--addr", ("resume", "rollback")),
-        ("directory", "--dir", ("resume", "rollback", "start", "destroy")),
-    ):
-        value = ctx.params.get(name)
-        if value and ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE:
-            text = ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
-            for verb in verbs:
-                hint = hint.replace(f" {verb}`", f" {verb} {option} {shlex.quote(text)}`")
-    return hint
 
 
 def _end(ctx: click.Context, text: str, hint: str, status: int) -> NoReturn:

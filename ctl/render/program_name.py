@@ -1,18 +1,66 @@
-"""Names the program in messages as the user typed it: `ctl` or `shoal`."""
+"""Words the commands in messages as the user would type them: `ctl` or `shoal`, and for the same cluster."""
 
 from __future__ import annotations
 
 import re
+import shlex
 
 import click
+from click.core import ParameterSource
 
-PROGRAM = re.compile(
+ADDRESSES = "ctl.addresses"
+"""The context's key for the addresses that follow a verb."""
+_PROGRAM = re.compile(
     r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|shell|drill|simulate|node|completion)\b)"
 )
 """The program's name before a message, or in a command that a hint suggests."""
+_COMMAND = re.compile(r"`(?:ctl|shoal) (?:cluster|sentinel) (?!create|history)([a-z-]+)([^`\n]*)(?=`)")
+_SELECTS = re.compile(r" --(?:addr|dir|help)\b")
+_LOCAL_VERBS = ("start", "stop", "destroy", "logs", "adopt-copy")
+
+Edit = tuple[int, int, str]
+"""A range of a text, and its replacement."""
 
 
 def as_typed(text: str) -> str:
-    """Hints are written with `ctl`; this names the command `shoal` if the user typed that."""
+    """Hints are written with `ctl` and select no cluster. This adapts them to the user's command line."""
+    return _edited(text, edits(text))
+
+
+def for_this_cluster(text: str) -> str:
+    """Only adds the user's --addr or --dir."""
+    return _edited(text, _selections(text))
+
+
+def edits(text: str) -> list[Edit]:
+    """What `as_typed` changes, in order."""
     ctx = click.get_current_context(silent=True)
-    return PROGRAM.sub("shoal", text) if ctx and ctx.find_root().info_name == "shoal" else text
+    names = _PROGRAM.finditer(text) if ctx and ctx.find_root().info_name == "shoal" else ()
+    return sorted([*((*found.span(), "shoal") for found in names), *_selections(text)])
+
+
+def _selections(text: str) -> list[Edit]:
+    return [
+        (found.end(), found.end(), option)
+        for found in _COMMAND.finditer(text)
+        if not _SELECTS.search(found[2]) and (option := _option_for(found[1]))
+    ]
+
+
+def _option_for(verb: str) -> str:
+    ctx = click.get_current_context(silent=True)
+    if ctx is None:
+        return ""
+    addr, directory = (
+        ctx.params.get(name) if ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE else None
+        for name in ("addr", "directory")
+    )
+    if (addr := ctx.meta.get(ADDRESSES) or addr) and verb not in _LOCAL_VERBS:
+        return f" --addr {shlex.quote(','.join(map(str, addr)))}"
+    return f" --dir {shlex.quote(str(directory))}" if directory else ""
+
+
+def _edited(text: str, changes: list[Edit]) -> str:
+    for start, end, new in reversed(changes):
+        text = text[:start] + new + text[end:]
+    return text

@@ -8,7 +8,7 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 from rich.text import Span, Text
 
-from ctl.render.program_name import PROGRAM, as_typed
+from ctl.render.program_name import as_typed, edits
 from ctl.text import shown
 
 
@@ -22,16 +22,13 @@ class EscapingConsole(Console):
 
 def _as_typed(text: Text) -> Text:
     """`as_typed` for text with styles, before it is wrapped."""
-    plain = as_typed(text.plain)
-    if plain == text.plain:
+    if not (changes := edits(text.plain)):
         return text
-    ends = [found.end() for found in PROGRAM.finditer(text.plain)]
-    growth = (len(plain) - len(text)) // len(ends)
 
     def moved(offset: int) -> int:
-        return offset + growth * sum(end <= offset for end in ends)
+        return offset + sum(len(new) - (end - start) for start, end, new in changes if end <= offset)
 
-    typed = text.blank_copy(plain)
+    typed = text.blank_copy(as_typed(text.plain))
     typed.spans = [Span(moved(start), moved(end), style) for start, end, style in text.spans]
     return typed
 

@@ -92,8 +92,9 @@ def test_a_loss_fails_once_and_keeps_the_file(ctl: Any, create: Create, verb: st
         ctl(*reshard(port), "--no-atomic", status=1)
     send(port, "SAVE")
     restart(ctl, port + 1)
-    output = ctl(verb, "--yes", status=1)
+    output = ctl(verb, "--yes", "--dir", str(ctl.directory), status=1)
     assert "lost moved keys" in output
+    assert f"`ctl cluster import FILE --skip-existing --dir {ctl.directory}`" in output
     ctl(verb, "--yes")
     assert_recoverable(ctl, port + (verb == "resume"), output)
     assert not [*ctl.directory.rglob("before-move")]
@@ -111,7 +112,8 @@ def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> 
 def test_a_file_that_is_kept_during_a_removal_outlasts_the_node(ctl: Any, create: Create) -> None:
     port = filled(create)
     send(port + 1, "ACL SETUSER default -bgsave")
-    output = ctl("remove-node", str(port), "--yes")
+    output = ctl("remove-node", str(port), "--yes", "--dir", str(ctl.directory))
+    assert f"--skip-existing --dir {ctl.directory}`" in output
     assert_recoverable(ctl, port + 1, output)
 
 
