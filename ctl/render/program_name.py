@@ -14,7 +14,10 @@ _PROGRAM = re.compile(
     r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|shell|drill|simulate|node|completion)\b)"
 )
 """The program's name before a message, or in a command that a hint suggests."""
-_COMMAND = re.compile(r"`(?:ctl|shoal) (?:cluster|sentinel) (?!create|history)([a-z-]+)([^`\n]*)(?=`)")
+_VERB = r"(?:ctl|shoal) (?:cluster|sentinel) (?!create|history)([a-z-]+)"
+_COMMAND = re.compile(rf"`{_VERB}([^`\n]*)(?=`)")
+_REMEDY = re.compile(rf"(?<= ){_VERB}(?=([^,\n]*))")
+"""A finding's remedy follows an arrow. No quotes end its commands, so options follow the verb."""
 _SELECTS = re.compile(r" --(?:addr|dir|help)\b")
 _LOCAL_VERBS = ("start", "stop", "destroy", "logs", "adopt-copy")
 
@@ -40,9 +43,10 @@ def edits(text: str) -> list[Edit]:
 
 
 def _selections(text: str) -> list[Edit]:
+    remedies = _REMEDY.finditer(text) if text.startswith("  → ") else ()
     return [
         (found.end(), found.end(), option)
-        for found in _COMMAND.finditer(text)
+        for found in sorted((*_COMMAND.finditer(text), *remedies), key=lambda found: found.end())
         if not _SELECTS.search(found[2]) and (option := _option_for(found[1]))
     ]
 

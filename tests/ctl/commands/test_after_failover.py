@@ -73,4 +73,6 @@ def test_a_finished_failover_is_a_warning_that_suggests_start(
             each["action"] for each in findings if each["code"] in ("failed", "unreachable", "no-replica")
         }
         assert remedies == {f"ctl cluster start {dead}"}
+    said = ctl("check", "--dir", str(ctl.directory), status=1)
+    assert f"→ ctl cluster start --dir {ctl.directory} {dead}" in said
     assert "ctl cluster start" not in ctl("check", "--addr", str(successor), status=1)
