@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.cluster.service import Cluster
-from node.slot_migration.importing import OUT_OF_MEMORY
+from node.slot_migration.importing import AOF_FAILING, OUT_OF_MEMORY
 from node.slot_migration.job import MigrationJob, MigrationState, new_name
 from node.slot_migration.jobs import MigrationJobs
 from node.slot_migration.ownership import source_of
@@ -61,11 +61,11 @@ class ImportTasks:
         return count
 
     def every_second(self) -> None:
-        """Retries failed imports, except for lack of memory: each attempt would fill the node again."""
+        """Retries failed imports, except for lack of memory or disk: each attempt would fill the node again."""
         for name, order in list(self._orders.items()):
-            if order.job.state is MigrationState.FAILED and order.job.message == OUT_OF_MEMORY:
+            if order.job.state is MigrationState.FAILED and order.job.message in (OUT_OF_MEMORY, AOF_FAILING):
                 del self._orders[name]
-                self._target.cancel(order.job, OUT_OF_MEMORY)
+                self._target.cancel(order.job, order.job.message)
             elif order.job.state is MigrationState.FAILED:
                 self._begin_anew(name, order)
             elif order.job.ended:

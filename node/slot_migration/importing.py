@@ -21,7 +21,8 @@ its keys are published, nothing else can make it fail. Keys go on expiring at th
 ones expire here by themselves.
 
 An import that takes the node above maxmemory fails, whatever the eviction policy: evicted keys would be lost
-for nothing if the import failed later. First it waits for what compression can still free.
+for nothing if the import failed later. First it waits for what compression can still free. An import also
+fails if its keys cannot be written to the AOF, since the source would delete their only copy on disk.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ MEASURE_EVERY_BYTES = 256 * 1024
 MESSAGE_BYTES = 1024  # more than any message of the protocol itself
 OUT_OF_MEMORY = "Ran out of memory (OOM) during slot import"
 NOT_REPLICATED = "The target's replicas did not acknowledge the migration in time"
+AOF_FAILING = "The target cannot write its AOF"
 CANNOT_TAKE_OVER = "The target is handing over slots itself, or failing over"
 _BEFORE_GRANT = (
     MigrationState.RECEIVING,
@@ -61,6 +63,7 @@ class ImportDeps(Protocol):
     def now_ms(self) -> float: ...
     def max_pause_ms(self) -> int: ...
     def out_of_memory(self) -> bool: ...
+    def cannot_append(self) -> bool: ...
     def index_bytes(self, size_bytes: int, vocabulary_bytes: int) -> int: ...
     def is_making_room(self) -> bool: ...
     def postpone(self, client: Client, argv: list[bytes]) -> None: ...
@@ -245,7 +248,13 @@ class Import:
 
     # The hand-over
 
+    def _has_unwritten_keys(self) -> bool:
+        return self.staging.count > 0 and self._node.cannot_append()
+
     def _paused(self, rest: list[bytes]) -> None:
+        if self._has_unwritten_keys():
+            self.fail(AOF_FAILING)
+            return
         self._round, self.recorded_grant = rest[0] if rest else b"", None
         self._waits += 1
         wait = self._waits

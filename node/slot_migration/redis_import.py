@@ -30,7 +30,7 @@ from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.slot_migration import importing, protocol
 from node.slot_migration.export import CONNECT_TIMEOUT_S, MigrationFailed, send_in_time
-from node.slot_migration.importing import CANNOT_TAKE_OVER, NOT_REPLICATED, Import
+from node.slot_migration.importing import AOF_FAILING, CANNOT_TAKE_OVER, NOT_REPLICATED, Import
 from node.slot_migration.job import REPLICA_WAIT_S, MigrationJob, MigrationState
 from node.slot_migration.peers import Peers
 from node.slot_migration.staging import Staging
@@ -267,6 +267,8 @@ class RedisImport(Import):
             await replicated.wait()
         if not replicated.is_set():
             raise MigrationFailed(NOT_REPLICATED)
+        if self._has_unwritten_keys():
+            raise MigrationFailed(AOF_FAILING)
         is_late = self._host.now_ms() - self._first_ack_ms > SURE_MS
         if is_late and not await self._host.peers.awaits_claim(self.job.source, self.job.name):
             raise MigrationFailed("The source stopped waiting before the slots were taken over")

@@ -15,6 +15,7 @@ from gossip.durable.moves import SlotMoves
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
+from node.base.state import StateFlag
 from node.client.blocks import Block
 from node.client.client import Client
 from node.cluster.service import Cluster
@@ -92,6 +93,7 @@ class MigrationTarget:
         self._recorded = recorded
         self._loop = context.loop
         self._timers = context.timers
+        self._server_state = context.server_state
         self._propagate = propagate
         self._scripting = scripting
         self._replication = replication
@@ -380,6 +382,9 @@ class MigrationTarget:
 
     def out_of_memory(self) -> bool:
         return self.memory.is_over_limit()
+
+    def cannot_append(self) -> bool:
+        return StateFlag.AOF_FAILED in self._server_state
 
     def index_bytes(self, size_bytes: int, vocabulary_bytes: int) -> int:
         return self._index_room.needed_bytes(size_bytes, vocabulary_bytes)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import resource
 import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -265,3 +266,18 @@ def test_a_durable_handover_needs_only_the_required_replicas(move: Move) -> None
         wait_until(lambda: call(move.target, "INFO")["slave1"]["state"] == "online", not_yet=KeyError)
         move.start()
         move.wait_for("success")
+
+
+@pytest.mark.parametrize("pulled", [False, True])
+def test_a_target_that_cannot_write_its_aof_takes_no_slots(move: Move, pulled: bool) -> None:
+    wait_until(lambda: not call(move.target, "INFO")["aof_rewrite_in_progress"])
+    call(move.source, "SET", "moved", "x" * 300_000, db=1)
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.prlimit(move.target.pid, resource.RLIMIT_FSIZE, (200_000, limits[1]))
+    move.start(pulled=pulled)
+    wait_until(lambda: "cannot write its AOF" in latest_job(move.target)["message"], not_yet=IndexError)
+    move.wait_for("failed")
+    assert call(move.source, "STRLEN", "moved", db=1) == 300_000
+    resource.prlimit(move.target.pid, resource.RLIMIT_FSIZE, limits)
+    wait_until(lambda: call(move.target, "INFO")["aof_last_write_status"] == "ok")
+    move.assert_copies_are_equal()

@@ -35,6 +35,7 @@ TRIES_MAX = 3
 ENDED = ("success", "failed", "cancelled", "canceled")
 _REMEDIES = {
     "OOM": REMEDY,
+    "cannot write its AOF": "Repair the target's disk. The source still has these slots.",
     "replicas did not acknowledge": "Bring that shard's replicas back, or add one: "
     "`ctl cluster add-node --replica-of NODE`.",
 }

@@ -39,6 +39,9 @@ class FakeNode:
     def max_pause_ms(self) -> int:
         return 100
 
+    def cannot_append(self) -> bool:
+        return False
+
     def out_of_memory(self) -> bool:
         return self.full
 

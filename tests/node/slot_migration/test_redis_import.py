@@ -40,6 +40,9 @@ class FakeNode:
     def changes_max_bytes(self) -> float:
         return self.limit_bytes
 
+    def cannot_append(self) -> bool:
+        return False
+
     def out_of_memory(self) -> bool:
         return False
 
