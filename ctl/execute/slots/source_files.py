@@ -2,7 +2,7 @@
 
 A source may save meanwhile. Each snapshot then has newer keys, but lacks those that have already moved.
 An AOF logs their deletion, so it is held with its size before each group, and cut there if it is kept.
-To bound the disk space, only the first and the latest two are held: a receiver writes its files too.
+To bound the disk space, only the first and the latest two are held, so writes in between may be in none.
 """
 
 from __future__ import annotations
@@ -60,8 +60,13 @@ class SourceFiles:
         """Makes the files last. Returns a sentence that names them, if there are any. Raises CtlError."""
         kept = [str(keep_copy(_cut(link), link.parent.parent)) for link in self._held()]
         order = " for each, in this order," if len(kept) > 1 else ""
-        remedy = f"`ctl cluster import FILE --skip-existing`{order} brings missing keys back"
-        return f"The data from before the move is kept as {' and '.join(kept)}; {remedy}." if kept else ""
+        remedy = f"`ctl cluster import FILE --skip-existing`{order} brings back the keys in it"
+        limit = "Writes since the move began may be missing."
+        return (
+            f"The data from before the move is kept as {' and '.join(kept)}; {remedy}. {limit}"
+            if kept
+            else ""
+        )
 
     def release(self) -> None:
         for snapshot, _ in self._files:
