@@ -35,7 +35,7 @@ cdef class QueryMemory:
 
     cdef object _config
     cdef public int64_t charged_bytes, released_bytes
-    cdef int64_t _unchecked_bytes
+    cdef int64_t _unchecked_bytes, _cursor_bytes
     cdef readonly dict unread  # by client: the most that replies take of its output buffer
 
     def __cinit__(self, config):
@@ -51,11 +51,15 @@ cdef class QueryMemory:
         return chosen or min(max(share, _DEFAULT_BYTES_MIN), _DEFAULT_BYTES_MAX)
 
     cdef _check_system(self, int64_t more_bytes):
-        """Many small queries add up, since those of a cluster all wait for other shards."""
+        """Many small queries add up, since those of a cluster all wait for other shards.
+
+        Much of their charges is for replies yet to be built. A cursor has its memory already.
+        """
+        cdef int64_t wanted_bytes = self.charged_bytes - self._cursor_bytes + more_bytes
         self._unchecked_bytes += more_bytes
-        if self._unchecked_bytes < _STEP_BYTES or self.charged_bytes + more_bytes <= _SMALL_BYTES:
+        if self._unchecked_bytes < _STEP_BYTES or wanted_bytes <= _SMALL_BYTES:
             return
-        if not can_allocate(self.charged_bytes + more_bytes):  # much of it is for replies yet to be built
+        if not can_allocate(wanted_bytes):
             raise CommandError(b"OOM The system has too little memory for the query: " + _REMEDY)
         self._unchecked_bytes = 0
 
@@ -83,13 +87,14 @@ cdef class Budget:
     cdef QueryMemory _memory
     cdef object _client
     cdef int64_t _checked_bytes
+    cdef bint _is_cursor
     cdef readonly int64_t size_bytes
 
-    def __cinit__(self, QueryMemory memory not None, client=None):
-        self._memory, self._client = memory, client
+    def __cinit__(self, QueryMemory memory not None, client=None, *, bint is_cursor=False):
+        self._memory, self._client, self._is_cursor = memory, client, is_cursor
         self.size_bytes = _BASE_BYTES
         self._checked_bytes = _SMALL_BYTES
-        memory.charged_bytes += _BASE_BYTES
+        self._count(_BASE_BYTES)
         if client is not None and client.output_bytes() > _SMALL_BYTES:
             self._checked_bytes = 0
 
@@ -97,7 +102,7 @@ cdef class Budget:
         cdef QueryMemory memory = self._memory
         if memory is None:  # the constructor has refused its arguments
             return
-        memory.charged_bytes -= self.size_bytes
+        self._count(-self.size_bytes)
         memory.released_bytes += self.size_bytes - _BASE_BYTES
         if self._client is not None:
             memory.unread[self._client] = memory.unread.get(self._client, 0) + self.size_bytes
@@ -109,7 +114,7 @@ cdef class Budget:
                 self._check(size_bytes)
             self._memory._check_system(size_bytes)
         self.size_bytes += size_bytes
-        self._memory.charged_bytes += size_bytes
+        self._count(size_bytes)
         if size_bytes < 0:
             self._memory.released_bytes -= size_bytes
 
@@ -120,6 +125,10 @@ cdef class Budget:
 
     def release(self, int64_t size_bytes):
         self.charge(-size_bytes)
+
+    cdef void _count(self, int64_t size_bytes) noexcept:
+        self._memory.charged_bytes += size_bytes
+        self._memory._cursor_bytes += size_bytes if self._is_cursor else 0
 
     cdef _check(self, int64_t more_bytes):
         size, limit = self.size_bytes + more_bytes, self._memory.limit_bytes()

@@ -201,7 +201,7 @@ class AggregateQuery(PipelineQuery):
     def _open(self, client: Client, shards: Shards) -> Steps[Cursor]:
         """Runs the rounds that precede the first page. Without WITHCURSOR, that page has all rows."""
         argv = [self._argv[0], self._schema.name, *self._argv[2:]]
-        charge = Charge(self._budget if self._paging is None else Budget(self._search.memory))
+        charge = Charge(self._budget if self._paging is None else Budget(self._search.memory, is_cursor=True))
         charge.add(bytes_of(argv))
         paging = self._paging or Paging(INT64_MAX)
         cursor = Cursor(client.user, self._schema.identity, encoder_for(client), argv, paging, charge)
