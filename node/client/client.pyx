@@ -25,7 +25,7 @@ from node.client.guard cimport LATEST, NO_ACCESS, READS, WRITES
 from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
 from node.client.modes cimport NO_SLOT, Kind, free_transaction, requests_of
 from node.client.output cimport UNREAD_BYTES, Output, append_output, count_chunks, move_output
-from node.client.output_room cimport SHORT_OUTPUT_BYTES, SHORT_REPLIES_BYTES, has_output_room, too_large_reply
+from node.client.output_room cimport SHORT_OUTPUT_BYTES, has_output_room, has_report_room, too_large_reply
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
@@ -376,10 +376,10 @@ cdef class Client:
             self.write(reply, size)
 
     def answer_paced(self, list chunks not None):
-        """Like `answer`, with a read's long reply, of which each turn sends only a part."""
+        """Like `answer`, with a long report, of which each turn sends only a part."""
         cdef bytes chunk
         cdef size_t size = sum(map(len, chunks))
-        if size > SHORT_REPLIES_BYTES and not _has_room(self, size):
+        if not has_report_room(size):
             self.answer(too_large_reply(), strlen(too_large_reply()))
         elif self.admits_answer(size, False):
             self.is_paced = True

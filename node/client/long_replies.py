@@ -14,7 +14,7 @@ from node.base.errors import NO_MEMORY_FOR_COMMAND
 from node.base.timers import Timers
 from node.client.blocks import Block
 from node.client.client import Client
-from node.client.output_room import has_output_room
+from node.client.output_room import has_report_room
 from node.client.registry import POSTPONED, Clients
 from node.resp.encode import error
 
@@ -32,11 +32,12 @@ class _Building:
     def __init__(self, pieces: Iterator[bytes], finish: Finish) -> None:
         self._pieces, self._finish = pieces, finish
         self._chunks: list[bytes] = []
+        self._built_bytes = 0
         self.waiting: dict[Client, None] = {}
 
     def has_outgrown_room(self) -> bool:
         """Many replies may be in progress at once."""
-        return bool(self._chunks) and not has_output_room(0)
+        return not has_report_room(self._built_bytes)
 
     def run_slice(self, exempted: Callable[[bytes], bytes]) -> list[bytes] | None:
         """Returns the reply's chunks when it is complete."""
@@ -46,6 +47,7 @@ class _Building:
             built.append(piece)
             if time.monotonic() > end_s:
                 self._chunks.append(exempted(b"".join(built)))
+                self._built_bytes += len(self._chunks[-1])
                 return None
         return self._finish([*self._chunks, exempted(b"".join(built))])
 

@@ -5,7 +5,8 @@ cdef enum:
     SHORT_REPLIES_BYTES = 4096  # and this much for its own requests
 
 
-cpdef bint has_output_room(size_t size) noexcept nogil
+cdef bint has_output_room(size_t size) noexcept nogil
+cpdef bint has_report_room(size_t size) noexcept nogil
 cdef bint is_output_exhausted() noexcept nogil
 
 

@@ -26,6 +26,7 @@ cdef enum:
     CHECK_EVERY_BYTES = 1 << 20
     GRACE_BYTES = 4 << 20
     LAST_BYTES = 7 << 20
+    SHORT_REPORT_BYTES = 16384
     REFUSAL_US = 1000  # asking the system for each refusal would be slow
 
 cdef enum State:
@@ -38,8 +39,13 @@ cdef size_t _seen_bytes = 0, _unchecked_bytes = 0
 cdef size_t _least_exempt_bytes = INT64_MAX  # since memory was last found ample
 
 
-cpdef bint has_output_room(size_t size) noexcept nogil:
+cdef bint has_output_room(size_t size) noexcept nogil:
     return _state(size) == ROOM
+
+
+cpdef bint has_report_room(size_t size) noexcept nogil:
+    """For a reply such as that to INFO or CLIENT LIST. An operator needs those most while there is no room."""
+    return size <= SHORT_REPORT_BYTES or not is_output_exhausted()
 
 
 cdef bint is_output_exhausted() noexcept nogil:
@@ -58,7 +64,7 @@ cdef State _state(size_t size) noexcept nogil:
     if peek_size(&_unchecked_bytes) + size < CHECK_EVERY_BYTES:
         return ROOM
     cdef size_t now_us = now_ns() // 1000
-    if now_us < peek_size(&_refused_until_us):
+    if now_us < peek_size(&_refused_until_us) and peek_size(&_unchecked_bytes) < 2 * CHECK_EVERY_BYTES:
         return <State> peek_size(&_refusal)
     if can_allocate(size + CHECK_EVERY_BYTES):
         poke_size(&_least_exempt_bytes, INT64_MAX)
@@ -67,6 +73,7 @@ cdef State _state(size_t size) noexcept nogil:
     if state == ROOM:
         poke_size(&_unchecked_bytes, 0)
     elif not size:  # else less may fit
+        poke_size(&_unchecked_bytes, CHECK_EVERY_BYTES)
         poke_size(&_refusal, state)
         poke_size(&_refused_until_us, now_us + REFUSAL_US)
     return state

@@ -25,7 +25,7 @@ from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY, SNAPSHOTTING
 from node.client.blocks cimport Block
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
-from node.client.output_room cimport SHORT_REPLIES_BYTES, has_output_room, is_output_exhausted, too_large_reply
+from node.client.output_room cimport SHORT_REPLIES_BYTES, has_output_room, has_report_room, is_output_exhausted, too_large_reply
 from node.client.queue cimport enqueue, has_items
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
@@ -243,7 +243,7 @@ cdef class Dispatcher(CallStack):
 
     cdef int _process(self, Call call, Client client) except -1 nogil:
         cdef size_t start, end
-        cdef bint asking = client.asking, has_changed, is_held = False, was_guarded = self.effects.guard.is_on
+        cdef bint asking = client.asking, only_reads, has_changed, is_held = False, was_guarded = self.effects.guard.is_on
         cdef int verdict
         client.now_ms, client.shown_offset, call.error.size = peek_int64(&self._clock.now_ms), NO_OFFSET, 0
         if client.intercept is not None and self._intercept(call):
@@ -260,9 +260,10 @@ cdef class Dispatcher(CallStack):
             self._queue(call)
         elif verdict == ADMITTED:
             is_held = self.checks.state.flags & DURABLE and may_write(call)
+            only_reads = call.command.flags & READONLY or (call.command.identity == EXEC and _has_queued_reads(client))
             has_changed = self.run(call)
             if call.reply_end() > SHORT_REPLIES_BYTES and not has_output_room(0):
-                _refuse_read(call, start, end, has_changed)
+                _refuse_read(call, start, end, only_reads, has_changed)
             if self.effects.guard.is_on and not was_guarded and client.shown_offset != NO_OFFSET:  # during a long script
                 self.effects.mark(ALL_SLOTS)
                 client.shown_offset = LATEST
@@ -697,15 +698,25 @@ cdef inline bint _may_write_and_reply_at_length(Call call) noexcept nogil:
     return call.client.is_connected and not (call.client.from_primary or call.client.moves_slots)
 
 
-cdef void _refuse_read(Call call, size_t start, size_t end, bint has_changed) noexcept nogil:
+cdef inline bint _has_queued_reads(Client client) noexcept nogil:
+    """Whether its transaction consists of reads."""
+    return client.transaction != NULL and client.transaction.all_flags & READONLY and not client.transaction.has_script
+
+
+cdef inline bint _hides_effects(Call call) noexcept nogil:
+    """Whether it may have an effect without changes of its own: a module's command, say, has those of the ones that it calls."""
+    if call.command.engine_handler == NULL and call.command.flags & (WRITE | MAY_REPLICATE):
+        return True
+    return call.command.runs_script or call.command.identity == EXEC or call.command.route == SUBSCRIPTION
+
+
+cdef void _refuse_read(Call call, size_t start, size_t end, bint only_reads, bint has_changed) noexcept nogil:
     """Replaces a read's reply with an error, if that is shorter. `start` and `end` are `out_bytes` and `reply_end` before it.
 
-    A command with a long reply and no effect is a read, whatever its flags: SORT, say, or CLIENT LIST.
+    Other commands without an effect, such as SORT or CLIENT LIST, follow the rule for reports.
     """
     cdef size_t size = strlen(too_large_reply()), own_bytes = call.reply_end() - end
-    cdef bint has_effect = has_changed or call.command.runs_script or call.command.identity == EXEC
-    has_effect |= call.command.route == SUBSCRIPTION
-    cdef bint is_read = call.command.flags & READONLY or (own_bytes > SHORT_REPLIES_BYTES and not has_effect)
-    if is_read and call.client.is_connected and own_bytes > size:
+    cdef bint is_refused = only_reads or not (has_changed or _hides_effects(call) or has_report_room(own_bytes))
+    if is_refused and call.client.is_connected and own_bytes > size:
         call.drop_reply(start)
         call.reply(too_large_reply(), size)

@@ -61,7 +61,7 @@ class ImportTasks:
         return count
 
     def every_second(self) -> None:
-        """Retries failed imports, except for lack of memory or disk: each attempt would fill the node again."""
+        """Retries failed imports, except for lack of memory or disk, which each attempt would fill."""
         for name, order in list(self._orders.items()):
             if order.job.state is MigrationState.FAILED and order.job.message in (OUT_OF_MEMORY, AOF_FAILING):
                 del self._orders[name]

@@ -439,6 +439,17 @@ def test_a_long_entry_stays_new_if_its_reply_does_not_fit(node, call, blocks):
     assert call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "k", ">") == [[b"k", [[b"1-0", entry]]]]
 
 
+@pytest.mark.parametrize("options", ["CLAIM 0 STREAMS k >", "STREAMS k k > 0"])
+def test_a_new_entry_stays_new_beside_pending_ones_that_do_not_fit(node, call, options):
+    call("XADD", "k", 1, "f", b"x" * 10 * MB)
+    call("XGROUP", "CREATE", "k", "g", 0)
+    call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "k", ">")
+    call("XADD", "k", 2, "f", "new")
+    with short_of_memory(node):
+        assert str(call("XREADGROUP", "GROUP", "g", "c", "NOACK", *options.split())).startswith("OOM")
+    assert call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "k", ">") == [[b"k", [[b"2-0", [b"f", b"new"]]]]]
+
+
 def test_consumers_that_get_nothing_go_on_waiting(node, call):
     consumers, entry = [node.connect() for _ in range(3)], [b"f", b"x" * 5 * MB]
     call("XGROUP", "CREATE", "k", "g", 0, "MKSTREAM")
@@ -449,6 +460,49 @@ def test_consumers_that_get_nothing_go_on_waiting(node, call):
         call("XADD", "k", 1, *entry)
         assert consumers[0].reply() == [[b"k", [[b"1-0", entry]]]]
     assert b"blocked_clients:2" in call("INFO", "clients")
+
+
+JOBS_MODULE = '''
+from node.modules.api import RW, WRITE, Commands, bulk, command, key
+
+NAME = "jobs"
+
+
+@command(b"JOBS.TAKE", arity=2, group="module", since="1.0.0", flags=WRITE, keys=[key(1, RW)], needs=Commands)
+def take(commands, call, argv):
+    """Takes a job."""
+    return bulk(commands.call(call, b"LPOP", argv[1]))
+'''
+
+
+def test_reports_and_modules_writes_keep_their_replies_beside_slow_readers(ready_node, tmp_path):
+    path, module, job = str(tmp_path / "s"), tmp_path / "jobs.py", b"j" * 5000
+    module.write_text(JOBS_MODULE)
+    node = ready_node("--save", "", "--unixsocket", path, "--loadmodule", str(module))
+    call = node.connect().call
+    call("RPUSH", "k", *["x" * 1000] * 400)
+    call("RPUSH", "jobs", job, job)
+    call("JOBS.TAKE", "jobs")
+    call("INFO", "everything")
+    with ExitStack() as stack, room_of(node.process.pid, 30 * MB):
+        while isinstance(call("LRANGE", "k", 0, 9), list):
+            reader = stack.enter_context(socket.socket(socket.AF_UNIX))
+            reader.connect(path)
+            reader.sendall(b"LRANGE k 0 -1\r\n")
+            reader.recv(1)
+        assert call("JOBS.TAKE", "jobs") == job
+        assert b"# Keyspace" in call("INFO")
+
+
+def test_idle_cursors_leave_room_for_small_searches(node, call):
+    call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC")
+    call("EVAL", "for i = 1, 5000 do redis.call('HSET', i, 'n', i, 'v', ARGV[1]) end", 0, "x" * 1000)
+    request = "FT.AGGREGATE i * LOAD 1 v GROUPBY 1 @n REDUCE TOLIST 1 @v WITHCURSOR COUNT 1 TIMEOUT 0"
+    for _ in range(8):
+        assert call(*request.split())[1]
+    with room_of(node.process.pid, 40 * MB):
+        for _ in range(100):
+            assert call("FT.SEARCH", "i", "@n:[1 1]", "TIMEOUT", 0)[:2] == [1, b"1"]
 
 
 def test_clients_that_never_read_their_short_replies_are_closed(ready_node, tmp_path):

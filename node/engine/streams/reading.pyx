@@ -43,6 +43,7 @@ from node.registry.spec import ACCESS, BLOCKING, READONLY, RO, WRITE, compiled
 cdef enum:
     NOT_CLAIMED = -1
     STREAM_HEAD_BYTES = 128  # more than a reply has around a stream's name and entries
+    OLD_EXTRA_BYTES = 64  # the ages of a claimed entry, or the reply with a deleted one
     ZERO_AGES_BYTES = 8  # a new entry's idle time and delivery count, for CLAIM
     UNCOUNTED_DELIVERIES = 512
 
@@ -398,8 +399,35 @@ cdef size_t _news_bytes(const Reading* asked, const Source* source) noexcept nog
     return STREAM_HEAD_BYTES + source.key.size + measure_entries(&cursor, asked.most, ZERO_AGES_BYTES if _claims(asked, source) else 0)
 
 
+cdef size_t _old_bytes(Request request, const Reading* asked, const Source* source) noexcept nogil:
+    """An upper bound for the reply with the pending entries that are claimed, or read as history."""
+    cdef int name = asked.group + 1
+    cdef const Consumer* consumer
+    cdef Buffer ids = Buffer(NULL, 0, 0)
+    cdef StreamId id
+    cdef Position here
+    cdef Cursor cursor
+    cdef int64_t time_ms
+    cdef size_t nth, size = STREAM_HEAD_BYTES + source.key.size if source.of_history else 0
+    if source.of_history:
+        consumer = <const Consumer*> find_name(&source.group.consumers, request.argv[name], request.sizes[name])
+        if consumer != NULL:
+            seek(&consumer.pending, source.position + 1, &here)
+            while <int64_t> (ids.size // sizeof(StreamId)) < asked.most and here.chunk < consumer.pending.size:
+                id = id_of(entry_at(&consumer.pending, &here))
+                append(&ids, &id, sizeof(StreamId))
+                move_on(&consumer.pending, &here)
+    elif _claims(asked, source) and source.group.pending.count:
+        _find_old(source, request.now_ms - asked.claimed_ms, asked.most, &ids, &time_ms)
+    for nth in range(ids.size // sizeof(StreamId)):
+        open_cursor(&cursor, source.stream, (<const StreamId*> ids.start)[nth])
+        size += measure_entries(&cursor, 1, 0) + OLD_EXTRA_BYTES
+    close(&ids)
+    return size
+
+
 cdef int read_as_group(Request request, size_t news_bytes_max) noexcept nogil:
-    """XREADGROUP, which is refused if the new entries would take more than this of its reply."""
+    """XREADGROUP, which is refused if its reply has new entries and would be longer than this."""
     cdef Reading asked
     cdef Source source
     cdef int arg, replies = 0, replied = 0
@@ -418,6 +446,10 @@ cdef int read_as_group(Request request, size_t news_bytes_max) noexcept nogil:
             news_bytes += _news_bytes(&asked, &source)
     if not request.has_memory(needed_bytes):
         return 0
+    for arg in range(asked.first, asked.first + asked.streams if news_bytes else 0):
+        if asked.streams > 1:
+            _find_source(request, &asked, arg, &source)
+        news_bytes += _old_bytes(request, &asked, &source)
     if news_bytes > news_bytes_max:
         return request.reply_error(b"OOM not enough memory for this command")
     if not request.reserve(news_bytes):

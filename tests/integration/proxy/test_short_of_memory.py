@@ -35,7 +35,7 @@ def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
     admin = cluster.connect(0, ("FT.CREATE", "i", "SCHEMA", "t", "TAG"))
     admin.pipeline(*(("SET", key, VALUE) for key in KEYS))
     admin.pipeline(*(("HSET", key + b"h", "t", "a", "v", VALUE) for key in KEYS))
-    whole, clients = admin.pipeline(*requests)[-1], connect_many(cluster, 150)
+    whole, clients = admin.pipeline(*requests)[-1], connect_many(cluster, 250)
     assert isinstance(whole, list)
     with room_of(cluster.nodes[0].pid, 40 * MB):
         for client in clients:
