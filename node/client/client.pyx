@@ -25,7 +25,7 @@ from node.client.guard cimport LATEST, NO_ACCESS, READS, WRITES
 from node.client.held cimport backlog_of, drop_held, hold_reply, insert_before_last, new_batch, release_batch
 from node.client.modes cimport NO_SLOT, Kind, free_transaction, requests_of
 from node.client.output cimport UNREAD_BYTES, Output, append_output, count_chunks, move_output
-from node.client.output_room cimport SHORT_OUTPUT_BYTES, has_output_room, has_report_room, too_large_reply
+from node.client.output_room cimport SHORT_OUTPUT_BYTES, has_output_room, has_report_room, keeps_reply, too_large_reply
 from node.client.queue cimport enqueue
 from node.client.topics cimport Interest, add_interest
 from node.engine.core.buffer cimport append, close as close_buffer
@@ -370,7 +370,7 @@ cdef class Client:
     cdef void answer(self, const char* reply, size_t size) noexcept nogil:
         """Queues the reply to the request that blocked the client. Only a read's is refused, since a pop cannot be repeated."""
         cdef bint is_read = self.command != NULL and (<Command> self.command).flags & READONLY != 0
-        if is_read and size > SHORT_OUTPUT_BYTES and not _has_room(self, size):
+        if is_read and size > SHORT_OUTPUT_BYTES and not _has_room(self, size) and not keeps_reply(<Command> self.command):
             reply, size = too_large_reply(), strlen(too_large_reply())
         if self.admits_answer(size, size and reply[0] == c"-"):
             self.write(reply, size)

@@ -1,5 +1,7 @@
 """See output_room.pyx."""
 
+from node.registry.command cimport Command
+
 cdef enum:
     SHORT_OUTPUT_BYTES = 512  # a client always gets this much of what other clients cause
     SHORT_REPLIES_BYTES = 4096  # and this much for its own requests
@@ -8,6 +10,7 @@ cdef enum:
 cdef bint has_output_room(size_t size) noexcept nogil
 cpdef bint has_report_room(size_t size) noexcept nogil
 cdef bint is_output_exhausted() noexcept nogil
+cdef bint keeps_reply(Command command) noexcept with gil
 
 
 cdef inline const char* too_large_reply() noexcept nogil:

@@ -21,6 +21,7 @@ from node.base.free_memory cimport can_allocate
 from node.engine.core.memory cimport exempt_bytes
 
 from node.base.free_memory import is_available
+from node.registry.spec import Trait
 
 cdef enum:
     CHECK_EVERY_BYTES = 1 << 20
@@ -50,6 +51,10 @@ cpdef bint has_report_room(size_t size) noexcept nogil:
 
 cdef bint is_output_exhausted() noexcept nogil:
     return _state(0) == EXHAUSTED
+
+
+cdef bint keeps_reply(Command command) noexcept with gil:
+    return command.spec.traits & Trait.KEEPS_REPLY
 
 
 cdef State _state(size_t size) noexcept nogil:

@@ -25,7 +25,9 @@ from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY, SNAPSHOTTING
 from node.client.blocks cimport Block
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
-from node.client.output_room cimport SHORT_REPLIES_BYTES, has_output_room, has_report_room, is_output_exhausted, too_large_reply
+from node.client.output_room cimport (
+    SHORT_REPLIES_BYTES, has_output_room, has_report_room, is_output_exhausted, keeps_reply, too_large_reply,
+)
 from node.client.queue cimport enqueue, has_items
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
@@ -344,7 +346,7 @@ cdef class Dispatcher(CallStack):
             return RUN_ON_MAIN
         if call.command.engine_handler == NULL and call.command.server_handler == NULL and call.client.transaction == NULL:
             self.commit(call)  # a handler in Python may write to the client itself
-        if _may_write_and_reply_at_length(call) and is_output_exhausted():
+        if _lacks_room_to_run(call):
             call.reply_error(b"OOM not enough memory for the reply")
             verdict = REJECTED
         else:
@@ -689,9 +691,15 @@ cdef int _apply_restore(Dispatcher dispatcher, Call call) except -1 nogil:
     return 0
 
 
-cdef inline bint _may_write_and_reply_at_length(Call call) noexcept nogil:
-    """Such a reply cannot be refused afterwards. A transaction that has reserved its slots has promised to run."""
-    if not (call.command.runs_script or call.command.identity == EXEC or call.command.flags & BLOCKING):
+cdef inline bint _lacks_room_to_run(Call call) noexcept nogil:
+    """For a request that may write and have a long reply, which cannot be refused afterwards.
+
+    A transaction that has reserved its slots has promised to run.
+    """
+    cdef bint is_open_ended = call.command.runs_script or call.command.identity == EXEC or call.command.flags & BLOCKING
+    if not (is_open_ended or call.command.flags & (WRITE | DENYOOM) == WRITE) or not is_output_exhausted():
+        return False
+    if not (is_open_ended or keeps_reply(call.command)):
         return False
     if call.client.transaction != NULL and call.client.transaction.was_reserved:
         return False
@@ -717,6 +725,6 @@ cdef void _refuse_read(Call call, size_t start, size_t end, bint only_reads, bin
     """
     cdef size_t size = strlen(too_large_reply()), own_bytes = call.reply_end() - end
     cdef bint is_refused = only_reads or not (has_changed or _hides_effects(call) or has_report_room(own_bytes))
-    if is_refused and call.client.is_connected and own_bytes > size:
+    if is_refused and call.client.is_connected and own_bytes > size and not (only_reads and keeps_reply(call.command)):
         call.drop_reply(start)
         call.reply(too_large_reply(), size)

@@ -396,6 +396,7 @@ def test_the_replies_of_many_clients_add_up_and_writes_keep_theirs(ready_node, s
     [
         "COMMAND",
         "CLIENT LIST",
+        "HGETEX h EX 1000 FIELDS 1 f",
         "SORT k BY nosort",
         "EVAL \"redis.call('INCR', 'n') return redis.call('LRANGE', 'k', 0, -1)\" 0",
         "MULTI; INCR n; LRANGE k 0 -1; EXEC",
@@ -405,6 +406,7 @@ def test_the_replies_of_commands_that_are_not_read_only_add_up_too(ready_node, r
     node = ready_node("--save", "", "--appendonly", "yes")
     call, clients, lines = node.connect().call, [node.connect() for _ in range(300)], requests.split("; ")
     call("RPUSH", "k", *["x" * 1000] * 200)
+    call("HSET", "h", "f", "x" * 200_000)
     call("COMMAND")
     call("EVAL", "return 1", 0)
     call("CLIENT", "PAUSE", 100_000, "WRITE")
@@ -475,7 +477,7 @@ def take(commands, call, argv):
 '''
 
 
-def test_reports_and_modules_writes_keep_their_replies_beside_slow_readers(ready_node, tmp_path):
+def test_reports_cursors_and_modules_writes_keep_their_replies_beside_slow_readers(ready_node, tmp_path):
     path, module, job = str(tmp_path / "s"), tmp_path / "jobs.py", b"j" * 5000
     module.write_text(JOBS_MODULE)
     node = ready_node("--save", "", "--unixsocket", path, "--loadmodule", str(module))
@@ -484,6 +486,11 @@ def test_reports_and_modules_writes_keep_their_replies_beside_slow_readers(ready
     call("RPUSH", "jobs", job, job)
     call("JOBS.TAKE", "jobs")
     call("INFO", "everything")
+    call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC")
+    for number in range(3):
+        call("HSET", number, "v", job)
+    _, cursor = call("FT.AGGREGATE", "i", "*", "LOAD", 1, "v", "WITHCURSOR", "COUNT", 1, "TIMEOUT", 0)
+    call("FT.CURSOR", "READ", "i", cursor)
     with ExitStack() as stack, room_of(node.process.pid, 30 * MB):
         while isinstance(call("LRANGE", "k", 0, 9), list):
             reader = stack.enter_context(socket.socket(socket.AF_UNIX))
@@ -491,6 +498,7 @@ def test_reports_and_modules_writes_keep_their_replies_beside_slow_readers(ready
             reader.sendall(b"LRANGE k 0 -1\r\n")
             reader.recv(1)
         assert call("JOBS.TAKE", "jobs") == job
+        assert call("FT.CURSOR", "READ", "i", cursor)[0][1] == [b"v", job]
         assert b"# Keyspace" in call("INFO")
 
 
