@@ -188,6 +188,21 @@ class _NodeUpgrade:
         self._context.former[self._step.node] = member.server or self._step.before
         if former and files:
             await self._require_local_data(after, former, files)
+        self._require_same_primaries(snapshot, after)
+
+    def _require_same_primaries(self, before: ClusterSnapshot, after: ClusterSnapshot) -> None:
+        """A command that restarts a whole host would empty one shard after another."""
+        run_ids = {view.myself.node_id: view.info.get("run_id") for view in after.views}
+        others = [
+            view for view in before.views if view.myself.slots and view.myself.node_id != self._step.node
+        ]
+        old = {view.myself.node_id: view.info.get("run_id") for view in others}
+        if restarted := [node for node, run_id in old.items() if run_ids.get(node, run_id) != run_id]:
+            names = listed([self._context.roster.name(node) for node in restarted], "has")
+            raise CtlError(
+                f"{names} restarted with {self._name}, without a failover, and may have lost keys",
+                "Check its data. A restart command must restart only the node at $NODE_HOST and $NODE_PORT.",
+            )
 
     async def _former_settings(self, member: Member) -> FormerSettings | None:
         """Records them. For a node that is down, they are what an interrupted run has recorded."""

@@ -44,6 +44,23 @@ def upgrade(ctl: Any, port: int) -> Upgrade:
     return upgrade
 
 
+def test_a_command_that_restarts_another_primary_stops_the_upgrade(ctl: Any, create: Create) -> None:
+    first = create(2, 0, "--server", program(SERVER))
+    command = "; ".join(
+        f"{program('redis-cli')} -p {port} SHUTDOWN SAVE;"
+        f"{program(SERVER)} {ctl.directory}/{port}/node.conf --daemonize yes;"
+        f"until {program('redis-cli')} -p {port} PING; do :; done"
+        for port in (first, first + 1)
+    )
+    where = (f"--addr=127.0.0.1:{first}", "--allow-outage", "--yes")
+    try:
+        said = " ".join(ctl("upgrade", *where, "--restart-command", command, status=1).split())
+        assert "without a failover, and may have lost keys" in said
+    finally:
+        for port in (first, first + 1):
+            subprocess.run([program("redis-cli"), "-p", str(port), "SHUTDOWN", "NOSAVE"], check=False)
+
+
 def test_an_edit_stays_and_the_former_values_are_shown(upgrade: Upgrade, port: int) -> None:
     send(port, "CONFIG SET timeout 77 slowlog-max-len 7 masterauth hidden")
     said = upgrade(SMALL, status=0)
