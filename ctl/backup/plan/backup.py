@@ -54,7 +54,7 @@ KEPT_SETTINGS = (
 
 Json: TypeAlias = Mapping[str, Any]
 DAMAGED = "Copy the backup again, or use another one."
-NAME_A_BACKUP = "Give the directory that `ctl cluster backup` made."
+NAME_A_BACKUP = "Give the directory of a backup."
 
 
 class BackupError(CtlError):

@@ -180,7 +180,10 @@ async def require_same_server(order: ImportOptions, origin: DataSource) -> None:
 def require_elected(source: ClusterSnapshot) -> None:
     """Raises PlanError if a durable shard waits for its election."""
     if waiting := unelected(source):
-        raise PlanError(waiting[0], "Bring its shard back first. `ctl cluster backup` saves what it has now.")
+        raise PlanError(
+            waiting[0],
+            "Bring its shard back first. `ctl cluster backup --addr SOURCE` saves what it has now.",
+        )
 
 
 def _cluster(node: Address, snapshot: ClusterSnapshot, *, closed: bool) -> DataSource:

@@ -85,8 +85,8 @@ def _own_ids(snapshot: SentinelSnapshot) -> set[str]:
 def _known_elsewhere(address: Address, strangers: list[str], remedy: str) -> CtlError:
     return CtlError(
         f"sentinels of another deployment still know {address}: {listed(strangers)}",
-        f"The two would merge, and one would lose its data. {remedy} `ctl sentinel remove` for it "
-        "in that deployment first.",
+        f"The two would merge, and one would lose its data. {remedy} `ctl sentinel remove --addr SENTINEL` "
+        "for it in that deployment first.",
     )
 
 
