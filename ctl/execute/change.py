@@ -476,6 +476,7 @@ class ChangeRunner:
     async def _moves(self, moves: Sequence[NumberedMove], *, backward: bool) -> None:
         movers = self._movers(backward=backward)
         before = await self._context.look()
+        moves = [each for each in moves if self._has_both_ends(before, each.move)]
         left = movers.left(before, [each.move for each in moves])
         title = f"move {count(left, 'slot')}" + (" back" if backward else "")
         started = self._begin([each.number for each in moves], title)
@@ -501,6 +502,13 @@ class ChangeRunner:
             self.losses.keep_files("A receiver has not saved.")
         self._on_event(StageDone(title, _ms_since(started)))
 
+    def _has_both_ends(self, snapshot: ClusterSnapshot, move: Move) -> bool:
+        """Without them it can go neither way, and the change could never end."""
+        gone = [node for node in (move.source, move.target) if self._context.has_left(snapshot, node)]
+        for name in map(self._context.roster.name, gone):
+            self._context.note_once(f"{name} has left the cluster, so its moves are skipped.")
+        return not gone
+
     def _begin(self, numbers: Sequence[int], title: str) -> float:
         for number in numbers:
             self._journal.begin(number)
@@ -525,8 +533,12 @@ class ChangeRunner:
         moves = [m for n, m in enumerate(self._change.steps) if isinstance(m, Move) and n in reached]
         owners: dict[int, str] = {}
         for move in moves:
-            node = self._context.primary(snapshot, move.source if backward else move.target).node_id
-            owners.update(dict.fromkeys(move.slots, node))
+            giver, taker = (move.target, move.source) if backward else (move.source, move.target)
+            if self._context.has_left(snapshot, taker):
+                continue
+            owner = self._context.primary(snapshot, taker)
+            slots = move.slots & owner.line.slots if self._context.has_left(snapshot, giver) else move.slots
+            owners.update(dict.fromkeys(slots, owner.node_id))
         await self.losses.check(snapshot, is_final=True)
         self.losses.require_appended(snapshot)
         return owners

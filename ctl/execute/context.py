@@ -151,6 +151,10 @@ class ChangeContext:
             f"{name} does not answer{why}", "Run `ctl cluster resume` when the node or its replica answers."
         )
 
+    def has_left(self, snapshot: ClusterSnapshot, node: str) -> bool:
+        """Whether the cluster has forgotten `node` and all that could replace it."""
+        return not any(map(snapshot.member, self.roster.shard_of(node)))
+
 
 def addresses(snapshot: ClusterSnapshot) -> list[Address]:
     """The addresses of all reachable nodes."""

@@ -85,7 +85,7 @@ class LossWatch:
                 if any(group.taker in shard and group.run_id != run_id for group in self._sent):
                     await self.check(await self._context.look(), shard)
         if filled := [slot for slot in slots if counts[slot]]:
-            self._require_aof(route.target_id, target)
+            require_working_aof(self._context.roster.name(route.target_id), target)
         if route.source_id not in self._files:
             self._files[route.source_id] = SourceFiles(self._context.local, [route.source_id])
         self._files[route.source_id].hold(has_aof=source.get("aof_enabled") == "1")
@@ -148,13 +148,7 @@ class LossWatch:
         for node in sorted({group.taker for group in self._sent}):
             slots = SlotSet(slot for group in self._sent if group.taker == node for slot, _ in group.counts)
             if (taker := self._primary(snapshot, node)) and taker.myself.slots & slots:
-                self._require_aof(node, taker.info)
-
-    def _require_aof(self, taker: str, info: Mapping[str, str]) -> None:
-        givers = {group.giver for group in self._sent if group.taker == taker}
-        require_working_aof(
-            self._context.roster.name(taker), info, lambda: SourceFiles(self._context.local, givers).keep()
-        )
+                require_working_aof(self._context.roster.name(node), taker.info)
 
     async def abandon(self) -> None:
         """For a stopped change that will not be resumed, so no later check can follow."""

@@ -16,11 +16,11 @@ from ctl.snapshot import ClusterSnapshot, NodeView
 from node.resp.client import ReplyError
 
 
-def require_working_aof(name: str, info: Mapping[str, str], remedy: Callable[[], str] = str) -> None:
+def require_working_aof(name: str, info: Mapping[str, str]) -> None:
     """Raises CtlError for a receiver with this INFO whose moved keys would be only in memory."""
     if has_failing_aof(info):
-        hint = f"Repair its disk, and do not restart it before its AOF works again. {remedy()}"
-        raise CtlError(f"{name} cannot write its AOF, so moved keys would be in no file", hint.strip())
+        hint = "Repair its disk, and do not restart it before its AOF works again."
+        raise CtlError(f"{name} cannot write its AOF, so moved keys would be in no file", hint)
 
 
 async def relies_on_snapshots(context: ChangeContext, node: NodeView) -> bool:

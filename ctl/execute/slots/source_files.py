@@ -108,7 +108,8 @@ def _cut(link: Path) -> Path:
             (link / SIZES).unlink()
     except OSError as error:
         partial.unlink(missing_ok=True)
-        raise CtlError(f"cannot keep a copy of {link}: {error}") from error
+        hint = "It may have moved keys that their receiver has lost. Make room on its disk, and keep it."
+        raise CtlError(f"cannot keep a copy of {link}: {error}", hint) from error
     return link
 
 

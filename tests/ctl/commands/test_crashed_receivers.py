@@ -233,6 +233,24 @@ def test_a_rollback_without_the_receiver_keeps_the_file(ctl: Any, create: Create
     assert_recoverable(ctl, port, output)
 
 
+@pytest.mark.parametrize("verb", ["resume", "rollback"])
+@pytest.mark.parametrize("lost", ["source", "receiver"])
+def test_a_change_ends_although_one_end_is_forgotten(ctl: Any, create: Create, verb: str, lost: str) -> None:
+    port = filled(create)
+    with after(AtomicMover, "move", interrupt):
+        ctl(*reshard(port), status=1)
+    gone, left = (port, port + 1) if lost == "source" else (port + 1, port)
+    node_id = send(gone, "CLUSTER MYID")
+    crash(ctl, gone)
+    slots = "128 8191" if lost == "source" else "0 127 8192 16383"
+    send(left, f"CLUSTER FORGET {node_id}", f"CLUSTER ADDSLOTSRANGE {slots}")
+    wait_until(lambda: "cluster_state:ok" in send(left, "CLUSTER INFO"))
+    if lost == "receiver":
+        assert_recoverable(ctl, port, ctl(verb, "--yes", status=1))
+    assert "has left the cluster" in ctl(verb, "--yes")
+    assert "nothing is unfinished" in ctl("resume")
+
+
 def test_the_autopilot_keeps_the_file(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = filled(create)
     send(port + 1, *(f"SET {n} kept" for n in range(2000) if key_slot(b"%d" % n) >= 8192), "SAVE")
