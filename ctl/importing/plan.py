@@ -25,6 +25,7 @@ from gossip.slots import SlotSet
 Mode = Literal["copy", "scan", "live", "cutover", "scan live", "scan cutover"]
 Leftovers = Literal["keep", "remove"]
 RESUME = "To resume, run the import again with --replace."
+OLDER_VALUES = "If the source has lost writes, older values will replace them: back up the cluster first."
 DECIDE_OWNER = (
     "If its clients use such names, check those keys: --replace overwrites any that the source has."
 )

@@ -30,7 +30,7 @@ from ctl.importing.execute.source import LiveSource
 from ctl.importing.execute.source_room import eviction_risks
 from ctl.importing.execute.target import refusing_transactions
 from ctl.importing.execute.users import source_users
-from ctl.importing.plan import DECIDE_OWNER, plan_import
+from ctl.importing.plan import DECIDE_OWNER, OLDER_VALUES, plan_import
 from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.plan.optional_types import command_for
 from ctl.plan.steps import PlanError
@@ -123,8 +123,11 @@ async def inspect_target(order: ImportOptions, origin: DataSource) -> RestorePla
                 risks.append(f"Earlier, {doubt_about(keys)}. {DECIDE_OWNER}")
         if resumes and order.leftovers != "keep":  # the run must be able to list them
             await leftover_definitions(order, origin, journal.definitions)
+        live = LiveSource(source, order, origin, lambda _: None)
         if resumes and order.leftovers is None:
-            await check_leftovers(order, LiveSource(source, order, origin, lambda _: None), journal)
+            await check_leftovers(order, live, journal)
+        if resumes and not journal.is_finished and (doubt := await live.doubt_since(journal.histories())):
+            risks.append(f"Since the earlier import, {doubt}. {OLDER_VALUES}")
         clocks = await read_clocks(source, origin.nodes, fleet, primaries)
         risks += clocks.notes(origin.nodes)
         risks += await eviction_risks(source, order, origin.nodes)

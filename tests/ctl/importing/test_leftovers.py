@@ -194,6 +194,14 @@ def test_a_restart_that_leaves_nothing_over_needs_no_decision(source: Side, targ
     assert imported(source, target, *CUTOVER)["verified"]
 
 
+def test_the_plan_warns_of_a_source_that_may_have_older_values(source: Side, target: Side) -> None:
+    rehearse(source, target)
+    assert "older values" not in str(imported(source, target, *CUTOVER, "--dry-run"))
+    source.setup.kill()
+    source.setup.restart()
+    assert "older values" in str(imported(source, target, *CUTOVER, "--leftovers", "keep", "--dry-run"))
+
+
 def test_a_promoted_replica_that_lagged_is_not_followed(source: Side, target: Side) -> None:
     with started(testing.Node(config=SYNC_AT_ONCE)) as replica:
         replica.nodes[0].call("REPLICAOF", *source.nodes[0].address)
