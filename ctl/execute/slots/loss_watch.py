@@ -171,8 +171,8 @@ class LossWatch:
         SourceFiles(self._context.local).release()
 
     def _remedy(self, groups: Sequence[SentGroup]) -> str:
-        """In a rollback, the taker's earlier file has the keys."""
-        ends = {node for group in groups for node in (group.giver, group.taker)}
+        """In a rollback, the taker's earlier file has the keys too, but older values."""
+        ends = [*(group.giver for group in groups), *(group.taker for group in groups)]
         return SourceFiles(self._context.local, ends).keep() or COPY_NOW
 
     def _primary(self, snapshot: ClusterSnapshot, node: str) -> NodeView | None:

@@ -11,7 +11,7 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Collection
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -25,17 +25,19 @@ SIZES = "sizes.json"
 
 
 class SourceFiles:
-    """The links of the nodes with these IDs; by default, of all."""
+    """The links of the nodes with these IDs, in that order; by default, of all."""
 
-    def __init__(self, cluster: LocalCluster | None, ids: Collection[str] | None = None) -> None:
+    def __init__(self, cluster: LocalCluster | None, ids: Sequence[str] | None = None) -> None:
         self._files: list[tuple[Path, Path]] = []  # a snapshot and an AOF's folder
         if cluster is None:
             return
+        ranked: list[tuple[int, Path, Path]] = []
         for node in filter(cluster.has_files, cluster.nodes):
-            with suppress(CtlError):  # unreadable files prevent no move
-                if ids is None or cluster.node_id(node) in ids:
-                    snapshot, aof, _ = data_paths(cluster.conf_path(node))
-                    self._files.append((snapshot, aof))
+            with suppress(CtlError, ValueError):  # unreadable files prevent no move
+                rank = 0 if ids is None else ids.index(cluster.node_id(node))
+                snapshot, aof, _ = data_paths(cluster.conf_path(node))
+                ranked.append((rank, snapshot, aof))
+        self._files = [(snapshot, aof) for _, snapshot, aof in sorted(ranked)]
 
     def hold(self, *, has_aof: bool) -> None:
         """Links the present files. A broken disk may be the reason for the move, so it is no error."""

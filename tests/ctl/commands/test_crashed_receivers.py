@@ -100,6 +100,24 @@ def test_a_loss_fails_once_and_keeps_the_file(ctl: Any, create: Create, verb: st
     assert not [*ctl.directory.rglob("before-move")]
 
 
+def test_a_loss_in_a_rollback_names_the_newer_file_first(ctl: Any, create: Create) -> None:
+    port = filled(create)
+    with after(AtomicMover, "move", interrupt):
+        ctl(*reshard(port), status=1)
+    moved = send(port + 1, "KEYS k*")
+    send(port + 1, *(f"SET {key} newer" for key in moved), "SAVE")
+    send(port, "SAVE")
+    with after(AtomicMover, "move", interrupt):
+        ctl("rollback", "--yes", status=1)
+    crash(ctl, port)
+    ctl("start")
+    output = "".join(ctl("rollback", "--yes", status=1).split())
+    ctl("rollback", "--yes")
+    first = min(ctl.directory.rglob("kept-*"), key=lambda kept: output.index(kept.name))
+    ctl("import", str(first), "--skip-existing", "--yes")
+    assert send(port, f"GET {moved[0]}") == "newer"
+
+
 def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> None:
     port = filled(create)
     with after(AtomicMover, "move", lambda: restart(ctl, port + 1)):
