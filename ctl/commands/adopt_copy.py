@@ -28,6 +28,10 @@ from ctl.render.console import say
 from ctl.render.formatting import plural
 from ctl.render.program_name import as_typed
 
+SAME_PORTS = (
+    "The copy has the ports of its stopped original, whose clients would reach it. "
+    "To avoid that, repeat this with --base-port."
+)
 EMPTY = "their keys were only in memory. Send SAVE to the original nodes before you copy their files."
 
 
@@ -80,6 +84,8 @@ def command(
     confirm(f"Give {plural(len(chosen), 'node')} in {directory} new IDs?", yes=yes, as_json=as_json)
     made, adopted = adopt_local(cluster, address, chosen)
     next_steps = [f"Start: ctl cluster start --dir {shlex.quote(str(made.directory))}"]
+    if cluster.copied_from and cluster.copied_from.exists() and made.addresses == cluster.addresses:
+        next_steps.insert(0, SAME_PORTS)
     if empty := without_data(made):
         next_steps.insert(0, f"{plural(len(empty), 'node', 'has')} no data files: {EMPTY}")
     _print_adopted(adopted, next_steps, as_json=as_json)

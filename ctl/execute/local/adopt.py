@@ -18,7 +18,7 @@ from pathlib import Path
 from ctl.errors import CtlError, UsageError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import JOURNALS, LocalCluster, LocalNode
-from ctl.execute.local.node_conf import Directive, quoted, relocated
+from ctl.execute.local.node_conf import Directive, quoted, relocated, unquoted
 from ctl.execute.local.node_files import (
     NODES_CONF,
     data_files,
@@ -114,6 +114,13 @@ def _overrides(cluster: LocalCluster, node: LocalNode, new_home: Path, proxy_por
         f"{name} {proxy_ports[int(port)]}\n"
         for name in (proxy.PORT, proxy.TLS_PORT)
         if name in included and (port := effective.get(name, "")).isdecimal() and int(port) in proxy_ports
+    ]
+    lines += [
+        f'{name} ""\n'
+        for name in ("unixsocket", "pidfile")  # the copy would take the original's place there
+        if not (home / unquoted(effective.get(name, "")))
+        .resolve()
+        .is_relative_to(cluster.directory.resolve())
     ]
     if (own := _own_nodes_file(cluster, node)) != nodes_file(home, directives):
         lines.append(f"cluster-config-file {quoted(str(new_home / own.name))}\n")

@@ -114,6 +114,19 @@ def test_nodes_that_run_are_not_adopted(original: Any, copy: Any) -> None:
 
 
 @pytest.mark.needs("redis-8/redis-server")
+def test_a_copy_leaves_the_socket_to_its_original(ctl: Any, create: Create, tmp_path: Path) -> None:
+    create(1, 0, f"--node-option=unixsocket={tmp_path}/s")
+    ctl("stop")
+    copy = type(ctl)(shutil.copytree(ctl.directory, tmp_path / "copy"))
+    try:
+        assert "stopped original" in copy("adopt-copy", "--yes")
+        copy("adopt-copy", "--yes", "--base-port", str(ctl.cluster.nodes[0].port + 1))
+        copy("start")
+        assert send(copy.cluster.nodes[0].port, "CONFIG GET unixsocket") == ["unixsocket", ""]
+    finally:
+        copy("destroy", "--yes")
+
+
 def test_a_running_redis_is_not_adopted(ctl: Any, create: Create, tmp_path: Path) -> None:
     folder = ctl.directory / str(create(1, 0, "--server", program("redis-8/redis-server")))
     assert "a running node uses" in ctl("adopt-copy", str(folder), "--yes", status=1)
