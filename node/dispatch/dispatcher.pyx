@@ -53,6 +53,11 @@ from node.workers.exclusion import pause_workers
 from node.observe.python_heap import exempted
 from node.observe.redaction import WITH_SECRETS
 
+cdef enum ReplyKind:  # for when memory is short
+    READ
+    RESERVED_PART
+    OTHER_REPLY
+
 cdef enum:
     COUNTED_QUEUE_BYTES = 4096  # a longer transaction or postponed request is exempt from maxmemory
     COMMIT_BYTES = 65536  # replies are given to the client when they reach this size, and its limit is checked
@@ -245,7 +250,7 @@ cdef class Dispatcher(CallStack):
 
     cdef int _process(self, Call call, Client client) except -1 nogil:
         cdef size_t start, end
-        cdef bint asking = client.asking, only_reads, has_changed, is_held = False, was_guarded = self.effects.guard.is_on
+        cdef bint asking = client.asking, has_changed, is_held = False, was_guarded = self.effects.guard.is_on
         cdef int verdict
         client.now_ms, client.shown_offset, call.error.size = peek_int64(&self._clock.now_ms), NO_OFFSET, 0
         if client.intercept is not None and self._intercept(call):
@@ -262,10 +267,10 @@ cdef class Dispatcher(CallStack):
             self._queue(call)
         elif verdict == ADMITTED:
             is_held = self.checks.state.flags & DURABLE and may_write(call)
-            only_reads = call.command.flags & READONLY or (call.command.identity == EXEC and _has_queued_reads(client))
+            kind = _reply_kind(call)
             has_changed = self.run(call)
             if call.reply_end() > SHORT_REPLIES_BYTES and not has_output_room(0):
-                _refuse_read(call, start, end, only_reads, has_changed)
+                _shed_reply(call, start, end, kind, has_changed)
             if self.effects.guard.is_on and not was_guarded and client.shown_offset != NO_OFFSET:  # during a long script
                 self.effects.mark(ALL_SLOTS)
                 client.shown_offset = LATEST
@@ -706,9 +711,14 @@ cdef inline bint _lacks_room_to_run(Call call) noexcept nogil:
     return call.client.is_connected and not (call.client.from_primary or call.client.moves_slots)
 
 
-cdef inline bint _has_queued_reads(Client client) noexcept nogil:
-    """Whether its transaction consists of reads."""
-    return client.transaction != NULL and client.transaction.all_flags & READONLY and not client.transaction.has_script
+cdef inline ReplyKind _reply_kind(Call call) noexcept nogil:
+    """Call before the request runs, since EXEC ends its transaction."""
+    cdef const Transaction* transaction = call.client.transaction
+    if call.command.identity != EXEC or transaction == NULL:
+        return READ if call.command.flags & READONLY else OTHER_REPLY
+    if transaction.all_flags & READONLY and not transaction.has_script:
+        return READ
+    return RESERVED_PART if transaction.was_reserved else OTHER_REPLY
 
 
 cdef inline bint _hides_effects(Call call) noexcept nogil:
@@ -718,13 +728,18 @@ cdef inline bint _hides_effects(Call call) noexcept nogil:
     return call.command.runs_script or call.command.identity == EXEC or call.command.route == SUBSCRIPTION
 
 
-cdef void _refuse_read(Call call, size_t start, size_t end, bint only_reads, bint has_changed) noexcept nogil:
-    """Replaces a read's reply with an error, if that is shorter. `start` and `end` are `out_bytes` and `reply_end` before it.
+cdef void _shed_reply(Call call, size_t start, size_t end, ReplyKind kind, bint has_changed) noexcept nogil:
+    """Without room, replaces a read's reply with an error, if that is shorter. `start` and `end` are `out_bytes` and
+    `reply_end` before it.
 
-    Other commands without an effect, such as SORT or CLIENT LIST, follow the rule for reports.
+    Other commands without an effect, such as SORT or CLIENT LIST, follow the rule for reports. So does the part of a
+    transaction across shards, which could not be refused before it ran.
     """
     cdef size_t size = strlen(too_large_reply()), own_bytes = call.reply_end() - end
-    cdef bint is_refused = only_reads or not (has_changed or _hides_effects(call) or has_report_room(own_bytes))
-    if is_refused and call.client.is_connected and own_bytes > size and not (only_reads and keeps_reply(call.command)):
+    if not call.client.is_connected or own_bytes <= size:
+        return
+    if kind == OTHER_REPLY and (has_changed or _hides_effects(call)):
+        return
+    if not (keeps_reply(call.command) if kind == READ else has_report_room(own_bytes)):
         call.drop_reply(start)
         call.reply(too_large_reply(), size)

@@ -7,6 +7,7 @@ from contextlib import suppress
 import pytest
 
 from address_space import room_of
+from gossip.slots import key_slot
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -44,6 +45,21 @@ def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
             reply = [client.next() for _ in requests][-1]
             assert "OOM" in reply if isinstance(reply, str) else len(reply) == len(whole)
     assert len(admin.pipeline(*requests)[-1]) == len(whole)
+
+
+def test_transactions_that_share_no_slots_run_at_once(start_cluster):
+    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    admin, clients = cluster.connect(0), connect_many(cluster, 350)
+    names = [b"%d" % number for number in range(2000)]
+    lists = [name for name in names if key_slot(name) < 5000][: len(clients)]
+    counters = [name for name in names if key_slot(name) > 11_000]
+    admin.pipeline(*(("RPUSH", name, *[VALUE] * 15) for name in lists))
+    with room_of(cluster.nodes[0].pid, 40 * MB):
+        for client, name, counter in zip(clients, lists, counters, strict=False):
+            client.post(("MULTI",), ("INCR", counter), ("LRANGE", name, 0, -1), ("EXEC",))
+        for client in clients:
+            reply = [client.next() for _ in range(4)][-1]
+            assert "OOM" in reply if isinstance(reply, str) else reply == [1, [VALUE] * 15]
 
 
 @pytest.mark.parametrize(
