@@ -194,7 +194,11 @@ def test_a_lagging_replica_that_takes_over_is_noticed(ctl: Any, create: Create) 
     send(port, *(f"SET {key} kept" for key in KEYS), "SAVE")
     replica = send(port + 1, "INFO")["slave0"]["port"]
 
+    def owner_seen_by(node: int) -> int:
+        return min(send(node, "CLUSTER SLOTS"))[2][1]
+
     def fail() -> None:
+        wait_until(lambda: owner_seen_by(replica) == port + 1, "the replica knows of the moved slots")
         crash(ctl, port + 1)
         interrupt()
 
@@ -202,7 +206,7 @@ def test_a_lagging_replica_that_takes_over_is_noticed(ctl: Any, create: Create) 
     with after(KeyMover, "move", fail):
         ctl(*reshard(port), "--no-atomic", status=1)
     send(replica, "CLUSTER FAILOVER TAKEOVER")
-    wait_until(lambda: str(send(port, "CLUSTER NODES")).count("master -") == 3)
+    wait_until(lambda: owner_seen_by(port) == replica, "the source sees the new owner")
     output = ctl("resume", status=1)
     assert "lost moved keys" in output
     [kept] = ctl.directory.rglob("kept-*")
