@@ -98,11 +98,7 @@ class Server:
 
     def add_proxy_ports(self, adopt: Callable[[Client], None]) -> None:
         """`adopt` gets their clients. They stay closed until `accept_on_proxy_ports`."""
-
-        def accepted(descriptor: int, address: bytes, local_address: bytes) -> None:
-            if (client := self._admission(descriptor, address, local_address)) is not None:
-                adopt(client)
-
+        accepted = partial(self._admission.admit_for, adopt)
         config, deps = self._config, self._listener_deps
         ports = (
             (directives.CLUSTER_PROXY_PORT, directives.MAX_NEW_CONNECTIONS_PER_CYCLE, accepted),

@@ -388,7 +388,7 @@ class Services:
         if self.config[directives.CLUSTER_ENABLED]:
             self._make_cluster_services()
         else:
-            self.acceptor = Acceptor(self.context, acl=self.acl, cluster=None)
+            self.acceptor = Acceptor(self.context, acl=self.acl, reservations=self.reservations, cluster=None)
             self.cluster_access = ClusterAccess(self.config, None, None, None, self._is_loading)
         self.searches = VsimJobs(self.config, self.clients)
         core = None if self.cluster is None else self.cluster.core
@@ -428,7 +428,7 @@ class Services:
             self.cluster = cluster = self._make_cluster(host)
         except NodesFileError as failed:
             raise CannotStartError(str(failed)) from None
-        self.acceptor = Acceptor(self.context, acl=self.acl, cluster=cluster)
+        self.acceptor = Acceptor(self.context, acl=self.acl, reservations=self.reservations, cluster=cluster)
         self._shared_state = shared = cache(partial(self._make_shared_state, cluster))
         cluster.on_note[PROXY_NOTES] = lambda sender, note: shared().received(sender, note)
         self.clients.use_unique_ids()

@@ -1,6 +1,8 @@
 """See state.pyx."""
 
-from libc.stdint cimport int32_t, uint32_t
+from libc.stdint cimport uint32_t
+
+from node.base.atomics cimport peek_int
 
 
 cpdef enum StateFlag:
@@ -34,10 +36,12 @@ cdef class ServerState:
     cdef public bint is_eviction_due
     cdef uint32_t* holds  # by slot; NULL unless SLOTS_HELD
     cdef Py_ssize_t _hold_count
-    cdef int32_t* reserved  # by slot: RESERVED_FOR_WRITING, or the number of readers; NULL before the first reservation
+    cdef int* reserved  # by slot: RESERVED_FOR_WRITING, or the number of readers; NULL before the first reservation
 
     cdef int begin_reserving(self) except -1
 
     cdef inline bint is_reserved(self, int slot, bint writes) noexcept nogil:
         """Whether a read or a write has to wait for a transaction across shards."""
-        return self.flags & SLOTS_RESERVED and (self.reserved[slot] != 0 if writes else self.reserved[slot] == RESERVED_FOR_WRITING)
+        if not self.flags & SLOTS_RESERVED:
+            return False
+        return peek_int(&self.reserved[slot]) != 0 if writes else peek_int(&self.reserved[slot]) == RESERVED_FOR_WRITING

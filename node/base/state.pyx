@@ -25,7 +25,7 @@ cdef class ServerState:
 
     cdef int begin_reserving(self) except -1:
         if self.reserved == NULL:
-            self.reserved = <int32_t*> calloc(SLOTS, sizeof(int32_t))
+            self.reserved = <int*> calloc(SLOTS, sizeof(int))
             if self.reserved == NULL:
                 raise MemoryError
         self.flags |= SLOTS_RESERVED

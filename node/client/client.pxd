@@ -174,6 +174,10 @@ cdef class Client:
     cdef inline size_t unsent_bytes(self) noexcept nogil:
         return self.output.size + self.held.output.size + self.has_encrypted
 
+    cdef inline bint is_proxied(self) noexcept nogil:
+        """Whether the proxy must be told when it is gone."""
+        return self.is_link or self.proxy is not None
+
     cdef inline bint is_holding(self) noexcept nogil:
         return self.held.writes.size != 0
 

@@ -15,7 +15,8 @@ cdef class ClientTable:
     cdef readonly Py_ssize_t blocked_count, deadline_count
     cdef readonly Py_ssize_t link_count  # of the clients that have an `origin_id`
     cdef readonly object next_ids
-    cdef readonly list on_removed
+    cdef readonly list on_removed  # get each client that `has_state`
+    cdef readonly list on_proxied_removed  # get each that `is_proxied`
     cdef Timetable _timers
     cdef Counters _stats
     cdef object _report

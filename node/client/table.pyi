@@ -18,6 +18,7 @@ class ClientTable:
     deadline_count: int
     next_ids: Iterator[int]
     on_removed: list[Callable[[Client], None]]
+    on_proxied_removed: list[Callable[[Client], None]]
     def __init__(
         self,
         clock: Clock,

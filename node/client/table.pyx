@@ -24,7 +24,8 @@ cdef class ClientTable:
     def __init__(self, Clock clock not None, Timetable timers not None, Counters stats not None, report):
         """`report` logs and counts an internal error."""
         self.clock, self._timers, self._stats, self._report = clock, timers, stats, report
-        self.by_id, self.on_removed, self.next_ids, self.guard = {}, [], count(1), ReplyGuard()
+        self.by_id, self.next_ids, self.guard = {}, count(1), ReplyGuard()
+        self.on_removed, self.on_proxied_removed = [], []
 
     def use_unique_ids(self):
         """Starts the IDs at a random number, so that no other node of a cluster has them, nor a later process. They fit a double."""
@@ -47,11 +48,9 @@ cdef class ClientTable:
             if block is not None:
                 block.timer = None  # it refers to the client
         if client.has_state or client.main_loop is None:
-            for callback in self.on_removed:
-                try:
-                    callback(client)
-                except Exception as failed:  # the other services must still forget the client
-                    self._report(failed, client)
+            _call_each(self, self.on_removed, client)
+        if client.is_proxied():
+            _call_each(self, self.on_proxied_removed, client)
         client.leave_topics()
 
     def abort(self, error, clients=()):
@@ -151,6 +150,15 @@ cdef class ClientTable:
             block.cancel()
         except Exception as failed:  # the caller may be serving another client
             self.abort(failed, [client])
+
+
+cdef int _call_each(ClientTable clients, list callbacks, Client client) except -1:
+    for callback in callbacks:
+        try:
+            callback(client)
+        except Exception as failed:  # the other services must still forget the client
+            clients._report(failed, client)
+    return 0
 
 
 cdef inline void _count_failure(Command command) noexcept nogil:

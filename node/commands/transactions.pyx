@@ -12,7 +12,8 @@ from libc.stdint cimport int64_t
 from libc.string cimport memmove, strlen
 
 from node.base.borrowed cimport list_item, list_len
-from node.base.parallel cimport ensure_node_lock
+from node.base.parallel cimport ensure_node_lock, is_parallel
+from node.base.state cimport DURABLE
 from node.client.client cimport ON
 from node.client.guard cimport LATEST
 from node.client.held cimport cancel_replacements
@@ -26,6 +27,7 @@ from node.engine.core.spliced cimport Run, spliced_bytes
 from node.engine.keyspace.database cimport Keyspace
 from node.engine.request cimport LARGE_BYTES, Request
 from node.registry.command cimport SELECT, Command
+from node.workers.exclusion cimport COMMAND
 
 from node.registry.keyspec import KeyFlag, keys
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, RO, SKIP_MONITOR, SKIP_SLOWLOG, STALE, Route, Trait, compiled
@@ -167,20 +169,26 @@ cdef int reserve(Call call) except -1 with gil:
         return call.reply_error(_INTERNAL)
     if not parse_integer(call.argv[2], call.sizes[2], &lease_ms) or (call.client.transaction == NULL) != (call.argc == 3):
         return call.reply_error(b"ERR syntax error")
-    reservations = (<Dispatcher> call.dispatcher).checks.reservations
+    cdef Dispatcher dispatcher = <Dispatcher> call.dispatcher
+    reservations = dispatcher.checks.reservations
+    if (is_parallel and call.argc == 3) or not reservations.may_grant():
+        call.deferral = COMMAND
+        return 0
     if call.argc == 3 and call.arg_is(1, b"unfence"):
         return call.reply_integer(reservations.unfence(call.client))
     if call.argc == 3 and call.arg_is(1, b"fence"):
         reservations.fence(call.client, lease_ms)
         return call.reply(b"+OK\r\n", 5)
-    if call.argc == 3 or not (reserves_for_writing(call) or call.arg_is(1, b"read")):
+    cdef bint is_kept = call.arg_is(1, b"keep")
+    if call.argc == 3 or not (is_kept or reserves_for_writing(call) or call.arg_is(1, b"read")):
         return call.reply_error(b"ERR syntax error")
     if call.client.transaction.is_broken:
         return call.reply_error(_BROKEN)
     if _ends_touched(call):
         return call.reply_null_array()
-    reservations.grant(call, max(lease_ms, 0))
-    return call.reply(b"+OK\r\n", 5)
+    is_kept &= not (dispatcher.checks.state.flags & DURABLE or dispatcher.effects.guard.is_on)
+    reservations.grant(call, max(lease_ms, 0), is_kept)
+    return call.reply(b"+KEPT\r\n", 7) if is_kept else call.reply(b"+OK\r\n", 5)
 
 
 cdef int discard(Call call) except -1 nogil:
@@ -223,7 +231,7 @@ compiled(
 compiled(
     server_handler(reserve), b"_RESERVE", "Internal: reserves keys for this node's part of a transaction across shards.",
     arity=-3, since="8.8.0", flags=NOSCRIPT | SKIP_MONITOR | SKIP_SLOWLOG, keys=[keys(3, KeyFlag.NOT_KEY)], complexity="O(N), N: keys",
-    route=Route.ONE_NODE, traits=Trait.NOT_QUEUED | Trait.RUNS_ALONE, **GROUP,
+    route=Route.ONE_NODE, traits=Trait.NOT_QUEUED, **GROUP,
 )
 compiled(
     server_handler(discard), b"DISCARD", "Discards the queued commands of a transaction and unwatches all keys.",

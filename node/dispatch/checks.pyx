@@ -36,7 +36,7 @@ from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MOVE_OR_COPY, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB,
     READONLY, RESERVE, SCRIPTING, STALE, SUBSCRIPTION, WATCH, WRITE,
 )
-from node.workers.exclusion cimport COMMAND, EVICTION, MODE, SCRIPT, SNAPSHOT
+from node.workers.exclusion cimport COMMAND, EVICTION, SCRIPT, SNAPSHOT
 
 from node.client.transaction import as_one
 from node.workers.exclusion import pause_workers
@@ -85,7 +85,8 @@ cdef class Checks:
                     return _reject(call, b"NOAUTH Authentication required.")
         if transaction != NULL:
             if transaction.was_reserved and not call.command.is_queued:
-                return _leave_to_main(call, MODE) if is_parallel else self.reservations.conclude(call)
+                ensure_node_lock()
+                return self.reservations.conclude(call)
             if flags & NO_MULTI:
                 return _reject(call, b"ERR Command not allowed inside a transaction")
         if call.permissions is not None and not self.is_permitted(call) and self.ask_acl(call) == REJECTED:
@@ -156,11 +157,8 @@ cdef class Checks:
                 return BLOCKED
         if state & SLOTS_HELD and self._may_be_held(call) and self._hold(call) == BLOCKED:
             return BLOCKED
-        if state & SLOTS_RESERVED and not state & BUSY and self.reservations.concerns(call, flags):
-            if is_parallel:
-                return _leave_to_main(call, MODE)
-            if self.reservations.postpones(call, flags):
-                return BLOCKED
+        if state & SLOTS_RESERVED and not state & BUSY and (verdict := self.reservations.admit(call, flags)) != ADMITTED:
+            return verdict
         return _await_snapshot(self, call) if state & SNAPSHOTTING else ADMITTED
 
     cdef int ask_acl(self, Call call) except -1 nogil:

@@ -25,7 +25,7 @@ from node.engine.key_links cimport has_cross_slot_links
 from node.engine.keys.scan cimport ScanReach, clusterscan_reach, scan_reach
 from node.engine.keyspace.key_counts cimport publish_key_counts
 from node.engine.keyspace.slots cimport table_at
-from node.registry.command cimport ADMIN, DBSIZE, EXEC, READONLY, SCAN, SESSION
+from node.registry.command cimport ADMIN, DBSIZE, EXEC, READONLY, RESERVE, SCAN, SESSION
 from node.workers.exclusion cimport COMMAND, MODE, SCRIPT, SLOW_REPLICA, SNAPSHOT, must_stop
 from node.workers.slot_locks cimport acquire_token, lock_slots, locks_of, prefetch_lock, release_token, try_slot, unlock_slots
 
@@ -99,7 +99,8 @@ cdef class LockSet:
             self._is_clustered and call.key_count and (call.is_cross_slot or bytearray_data(call.client.served)[call.slot] != SERVED)
         ):
             return GRANTED  # queueing touches no key, but routing does if the slot is being moved
-        if call.command.identity == EXEC and call.client.transaction != NULL:
+        if call.command.identity in (EXEC, RESERVE) and call.client.transaction != NULL:
+            _add_slots(&call.client.transaction.slots, call)
             return self._acquire_for_transaction(call) or (COMMAND if _may_reach_other_slots(self) else GRANTED)
         if call.command.runs_script and not is_queued:
             return self._acquire_for_script(call) or (SCRIPT if _may_reach_other_slots(self) else GRANTED)

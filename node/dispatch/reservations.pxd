@@ -12,14 +12,15 @@ cdef class Reservations:
     cdef dict _granted, _waiting  # by client, oldest first
     cdef dict _fences  # by client: what is left of the lease
     cdef list _interrupted  # clients whose EXEC waits for the end of a slow script
-    cdef bint _is_ticking
+    cdef bint _was_used  # since the last tick
 
-    cdef bint concerns(self, Call call, int flags) except -1 nogil
-    cdef bint postpones(self, Call call, int flags) except -1 with gil
+    cdef int admit(self, Call call, int flags) except -1 nogil
+    cdef int _queue(self, Call call, int flags) except -1 with gil
     cdef int retried(self, client) except -1
-    cdef int grant(self, Call call, long lease_ms) except -1
+    cdef bint may_grant(self) noexcept
+    cdef int grant(self, Call call, long lease_ms, bint is_kept) except -1
     cdef int conclude(self, Call call) except -1 with gil
-    cdef int _release(self, client) except -1
+    cpdef int release(self, client) except -1
     cdef int _wake(self) except -1
 
 

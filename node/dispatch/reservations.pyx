@@ -9,22 +9,32 @@ only read share their slots with all other reads.
 A reservation ends with EXEC or DISCARD, with its link, or when its lease runs out. The lease is counted in ticks of a timer,
 so a node that has stalled reads a waiting EXEC first. A new reservation never overtakes a request that waits for the same slot.
 
+`_RESERVE KEEP` is for reads that are answered at once. It outlasts its EXEC, until the coordinator releases it or the lease runs
+out. It also outlasts its link, whose loss the coordinator may notice too late. In the durable mode it is an ordinary READ,
+since only a later EXEC proves that the node is still the primary.
+
 A *fence* is a reservation of the whole node that excludes only other reservations. KEYS, DBSIZE and FLUSHALL raise one at
 every primary, so that each transaction runs wholly before or after them.
 
-Reservations change only while no worker thread runs.
+A worker grants a reservation with its slots locked and the node's lock, and releases it with the latter alone. The main thread
+does the rest: it queues waiters, raises fences, and sets SLOTS_RESERVED, which stays on until a whole tick has passed unused.
 """
 
 cimport cython
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint16_t
 
+from node.base.atomics cimport poke_int
 from node.base.borrowed cimport bytearray_data
+from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport BUSY, RESERVED_FOR_WRITING, SLOTS_RESERVED
 from node.client.blocks cimport Block
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
-from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED
+from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN
+from node.engine.core.buffer cimport Buffer, close, reserve
+from node.engine.keyspace.slots cimport SLOTS
 from node.registry.command cimport ADMIN, EXEC, MAY_REPLICATE, RESERVE, WRITE
+from node.workers.exclusion cimport MODE
 
 import trio
 
@@ -36,20 +46,45 @@ cdef enum:
 
 cdef Block _WAITING = Block(blocks.POSTPONED, None, None, None, retry=True, may_time_out=False)
 _WAITING.is_counted = False
+cdef char[SLOTS] _is_listed  # for `_list_slots`; the GIL guards it
+
+
+cdef struct Reserved:
+    uint16_t slot
+    uint16_t was_served  # it was this node's, and not being imported
+
+
+@cython.final
+cdef class Grant:
+    """The slots that a transaction has reserved."""
+
+    cdef Buffer slots  # of `Reserved`
+    cdef bint is_exclusive, is_kept
+    cdef int64_t since_ms, lease_ms
+
+    def __dealloc__(self):
+        close(&self.slots)
+
+    cdef void mark(self, ServerState state, int sign) noexcept:
+        cdef int change = sign * (RESERVED_FOR_WRITING if self.is_exclusive else 1)
+        for each in (<Reserved*> self.slots.start)[:self.slots.size // sizeof(Reserved)]:
+            poke_int(&state.reserved[each.slot], state.reserved[each.slot] + change)
+
+    cdef bint is_still_served(self, bytearray served) noexcept:
+        for each in (<Reserved*> self.slots.start)[:self.slots.size // sizeof(Reserved)]:
+            if each.was_served and not bytearray_data(served)[each.slot]:
+                return False
+        return True
 
 
 @cython.final
 cdef class SlotUse:
-    """The slots that a transaction has reserved, or that a request waits for."""
+    """The slots that a request waits for."""
 
     cdef set slots  # None: all
     cdef bint is_exclusive
-    # While it waits
     cdef bint keeps_order  # it also waits for the earlier waiters
     cdef bint is_woken
-    # Once it is granted
-    cdef list served  # the slots that were this node's, and not being imported
-    cdef int64_t since_ms, lease_ms
 
     cdef bint conflicts_with(self, SlotUse other) except -1:
         if not (self.is_exclusive or other.is_exclusive):
@@ -66,33 +101,35 @@ cdef class Reservations:
 
     # Requests that wait
 
-    cdef bint concerns(self, Call call, int flags) except -1 nogil:
-        """False if the request certainly need not wait."""
-        cdef int number, slot
-        if call.client.transaction != NULL and call.command.is_queued:
-            return False
-        if call.command.identity == RESERVE:
-            return call.client.origin_id and not call.arg_is(1, b"unfence")
-        if _needs_all(call, flags):
-            return True
-        for number in range(call.key_count):
-            if self._state.is_reserved(call.locate(call.keys()[number]).slot, flags & EXCLUSIVE):
-                return True
-        slot = _main_slot(call)
-        return slot != NO_SLOT and self._state.is_reserved(slot, flags & EXCLUSIVE)
-
-    cdef bint postpones(self, Call call, int flags) except -1 with gil:
+    cdef int admit(self, Call call, int flags) except -1 nogil:
         """Blocks the client if its request has to wait."""
+        if call.client.transaction != NULL and call.command.is_queued:
+            return ADMITTED
+        if call.command.identity == RESERVE:
+            if not call.client.origin_id or call.arg_is(1, b"unfence"):
+                return ADMITTED
+            ensure_node_lock()
+            return self._queue(call, flags)
+        if not (_needs_all(call, flags) or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
+            return ADMITTED
+        return _leave_to_main(call) if is_parallel else self._queue(call, flags)
+
+    cdef int _queue(self, Call call, int flags) except -1 with gil:
+        cdef bint needs_all = _needs_all(call, flags)
+        if not (needs_all or self._waiting or self._fences or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
+            return ADMITTED
         cdef SlotUse use = self._waiting.get(call.client)
         if use is None:
             use = SlotUse.__new__(SlotUse)
-            use.slots = None if _needs_all(call, flags) else _slots_of(call)
-            use.is_exclusive, use.keeps_order = flags & EXCLUSIVE or use.slots is None, call.command.identity == RESERVE
+            use.slots = None if needs_all else _slots_of(call)
+            use.is_exclusive, use.keeps_order = flags & EXCLUSIVE or needs_all, call.command.identity == RESERVE
         if _may_begin(self, use):
-            return False
+            return ADMITTED
+        if is_parallel:
+            return _leave_to_main(call)
         self._waiting[call.client], use.is_woken, call.client.has_state = use, False, True
         self._clients.start_block(call.client, _WAITING)
-        return True
+        return BLOCKED
 
     cdef int retried(self, client) except -1:
         """Gives up the place of a client that was woken, and has not had to wait again."""
@@ -110,9 +147,7 @@ cdef class Reservations:
                 if isinstance(waiter, Client):
                     _resume(self._clients, waiter)
                 else:
-                    waiter.set()
-        if not (self._granted or self._waiting or self._fences):
-            self._state.flags &= ~SLOTS_RESERVED
+                    self._timers.at(0, waiter.set)  # only the main thread may wake a task
         return 0
 
     async def wait_until_free(self, slots):
@@ -130,25 +165,28 @@ cdef class Reservations:
 
     # Reservations
 
-    cdef int grant(self, Call call, long lease_ms) except -1:
+    cdef bint may_grant(self) noexcept:
+        """False if only the main thread can."""
+        return not is_parallel or self._state.flags & SLOTS_RESERVED
+
+    cdef int grant(self, Call call, long lease_ms, bint is_kept) except -1:
         """Reserves the slots of the request's keys, or renews the client's lease."""
-        cdef SlotUse use = self._granted.get(call.client)
-        cdef int slot
-        if use is None:
-            self._state.begin_reserving()
-            use = self._granted[call.client] = SlotUse.__new__(SlotUse)
-            use.slots, use.is_exclusive, use.since_ms = _slots_of(call), reserves_for_writing(call), call.now_ms
-            use.served = [slot for slot in use.slots if bytearray_data(call.client.served)[slot]]
-            for slot in use.slots:
-                self._state.reserved[slot] += RESERVED_FOR_WRITING if use.is_exclusive else 1
-            call.client.has_state = call.client.transaction.was_reserved = True
-        use.lease_ms = lease_ms
-        return _start_ticking(self)
+        cdef Grant grant = self._granted[call.client] if call.client.transaction.was_reserved else None
+        _note_use(self)
+        if grant is None:
+            self.release(call.client)
+            grant = self._granted[call.client] = Grant.__new__(Grant)
+            grant.is_exclusive, grant.is_kept, grant.since_ms = reserves_for_writing(call), is_kept, call.now_ms
+            _list_slots(call, &grant.slots)
+            grant.mark(self._state, 1)
+            call.client.transaction.was_reserved = True
+            call.client.has_state |= not is_kept
+        grant.lease_ms = lease_ms
+        return 0
 
     def fence(self, Client client not None, lease_ms):
-        self._state.begin_reserving()
+        _note_use(self)
         self._fences[client], client.has_state = lease_ms, True
-        _start_ticking(self)
 
     def unfence(self, client):
         """Returns whether the client's fence has held until now."""
@@ -159,13 +197,12 @@ cdef class Reservations:
 
     cdef int conclude(self, Call call) except -1 with gil:
         """Takes the place of `Checks.admit` for the request that follows a reservation: EXEC, DISCARD or a renewal."""
-        cdef SlotUse use = self._granted.get(call.client)
-        cdef int slot
+        cdef Grant grant = self._granted.get(call.client)
         if call.command.identity not in (EXEC, RESERVE):
-            self._release(call.client)
+            self.release(call.client)
             return ADMITTED
-        if use is None or not all([bytearray_data(call.client.served)[slot] for slot in use.served]) or call.db.policy.is_replica:
-            self._release(call.client)
+        if grant is None or not grant.is_still_served(call.client.served) or call.db.policy.is_replica:
+            self.release(call.client)
             call.reply_error(b"TRYAGAIN The reservation has ended")
             return REJECTED
         if self._state.flags & BUSY:
@@ -173,55 +210,74 @@ cdef class Reservations:
             self._clients.start_block(call.client, _WAITING)
             return BLOCKED
         if call.command.identity == EXEC:
-            call.client.now_ms = use.since_ms
-            self._release(call.client)
+            call.client.now_ms = grant.since_ms
+            if not grant.is_kept:
+                self.release(call.client)
         return ADMITTED
 
-    cdef int _release(self, client) except -1:
-        cdef SlotUse use = self._granted.pop(client, None)
-        cdef int slot
-        if use is not None:
-            for slot in use.slots:
-                self._state.reserved[slot] -= RESERVED_FOR_WRITING if use.is_exclusive else 1
-        return self._wake()
+    cpdef int release(self, client) except -1:
+        """Ends the client's reservation, if it has one."""
+        cdef Grant grant = self._granted.pop(client, None)
+        if grant is not None:
+            grant.mark(self._state, -1)
+            self._wake()
+        return 0
 
     def _removed(self, client):
+        cdef Grant grant = self._granted.get(client)
         self.unfence(client)
-        if self._waiting.pop(client, None) is not None or client in self._granted:
-            self._release(client)
+        if self._waiting.pop(client, None) is not None:
+            self._wake()
+        if grant is not None and not grant.is_kept:
+            self.release(client)
 
     def _tick(self):
-        cdef SlotUse use
+        cdef Grant grant
         while self._interrupted:
             _resume(self._clients, self._interrupted.pop())
-        for client, use in list(self._granted.items()):
-            use.lease_ms -= TICK_MS
-            if use.lease_ms < 0:
-                self._release(client)
+        for client, grant in list(self._granted.items()):
+            grant.lease_ms -= TICK_MS
+            if grant.lease_ms < 0:
+                self.release(client)
         for client in list(self._fences):
             self._fences[client] -= TICK_MS
             if self._fences[client] < 0:
                 self.unfence(client)
-        self._is_ticking = False
-        if self._granted or self._fences:
-            _start_ticking(self)
+        if self._was_used or self._granted or self._waiting or self._fences:
+            self._was_used = False
+            self._timers.after(TICK_MS, self._tick)
+        else:
+            self._state.flags &= ~SLOTS_RESERVED
 
     def has_writes(self):
         """Whether a transaction may yet write, even while the node is paused."""
-        return any([(<SlotUse> use).is_exclusive for use in self._granted.values()])
+        return any([(<Grant> grant).is_exclusive for grant in self._granted.values()])
 
     def expiry_time_ms(self, now_ms):
         """The time up to which keys may expire: a transaction runs as of its reservation."""
-        for use in self._granted.values():
-            return min(now_ms, (<SlotUse> use).since_ms)
-        return now_ms
+        return min([now_ms] + [(<Grant> grant).since_ms for grant in self._granted.values()])
 
 
-cdef int _start_ticking(Reservations reservations) except -1:
-    if not reservations._is_ticking:
-        reservations._is_ticking = True
+cdef int _note_use(Reservations reservations) except -1:
+    """The timer ticks for as long as SLOTS_RESERVED is on."""
+    reservations._was_used = True
+    if not reservations._state.flags & SLOTS_RESERVED:
+        reservations._state.begin_reserving()
         reservations._timers.after(TICK_MS, reservations._tick)
     return 0
+
+
+cdef inline int _leave_to_main(Call call) noexcept nogil:
+    call.deferral = MODE
+    return RUN_ON_MAIN
+
+
+cdef bint _meets_reservation(ServerState state, Call call, bint writes) except -1 nogil:
+    cdef int number, slot = _main_slot(call)
+    for number in range(call.key_count):
+        if state.is_reserved(call.locate(call.keys()[number]).slot, writes):
+            return True
+    return slot != NO_SLOT and state.is_reserved(slot, writes)
 
 
 cdef bint _may_begin(Reservations reservations, SlotUse use) except -1:
@@ -261,3 +317,19 @@ cdef set _slots_of(Call call):
     cdef int number
     call.locate_keys()
     return {call.locate(call.keys()[number]).slot for number in range(call.key_count)} or {_main_slot(call)}
+
+
+cdef int _list_slots(Call call, Buffer* slots) except -1:
+    """Lists each slot of the request's keys once, as `Reserved`."""
+    cdef int number, slot, count = 0
+    call.locate_keys()
+    cdef Reserved* listed = <Reserved*> reserve(slots, min(call.key_count, <int> SLOTS) * sizeof(Reserved))
+    for number in range(call.key_count):
+        slot = call.locate(call.keys()[number]).slot
+        if not _is_listed[slot]:
+            _is_listed[slot], listed[count] = True, Reserved(slot, bytearray_data(call.client.served)[slot])
+            count += 1
+    for number in range(count):
+        _is_listed[listed[number].slot] = False
+    slots.size = count * sizeof(Reserved)
+    return 0

@@ -1,4 +1,5 @@
 from collections.abc import Callable
+from socket import socket
 
 from node.client.client import Client
 from node.dataset.changes import Changes
@@ -10,9 +11,17 @@ from node.net.streams import Stream
 AT_MAX_CLIENTS: bytes
 PROTECTED: bytes
 
-def accept(
-    listener: int, only_address: bytes | None, most: int, accepted: Callable[[int, bytes, bytes], object]
-) -> None: ...
+class Accepting:
+    socket: socket
+    def __init__(
+        self,
+        socket: socket,
+        only_address: bytes | None,
+        accepted: Callable[[int, bytes, bytes], object],
+        accepts_per_turn: Callable[[], int],
+    ) -> None: ...
+    def readable(self) -> bool: ...
+    def accept(self, most: int) -> None: ...
 
 class Admission:
     max_clients: int
@@ -24,6 +33,9 @@ class Admission:
         self, loop: Connections, databases: list[Database], changes: Changes, served: bytearray
     ) -> None: ...
     def __call__(self, fd: int, address: bytes, local_address: bytes) -> Client | None: ...
+    def admit_for(
+        self, adopt: Callable[[Client], None], fd: int, address: bytes, local_address: bytes
+    ) -> None: ...
     def refusal(self, address: bytes) -> bytes | None: ...
     def connect_link(self, stream: Stream, origin_id: int) -> Client: ...
     def connect(self, fd: int, socket: object, address: bytes, local_address: bytes) -> Client: ...

@@ -25,25 +25,46 @@ PROTECTED = (
 )
 
 
-def accept(int listener, bytes only_address, int most, accepted not None):
-    """Accepts up to `most` connections. Raises OSError.
+cdef class Accepting:
+    """The base of `node.net.listen.Listener`, which has `recover`.
 
     `accepted` gets each non-blocking descriptor, with the peer's address and the local one. That is
     `only_address`, unless the listener has several.
     """
-    cdef char[ADDRESS_BYTES_MAX] peer, local
-    cdef int fd, count
-    for count in range(most):
-        if count and not has_connection(listener):
-            return
-        fd = accept_connection(listener, peer)
-        if fd < 0:
-            if errno == EAGAIN or errno == ECONNABORTED or errno == EINTR:
-                return
-            raise OSError(errno, strerror(errno).decode())
-        if only_address is None:
-            local_address_of(fd, local)
-        accepted(fd, <bytes> peer or only_address, only_address or <bytes> local)
+
+    cdef readonly object socket
+    cdef bytes _only_address
+    cdef object _accepted, _accepts_per_turn
+
+    def __init__(self, socket, bytes only_address, accepted not None, accepts_per_turn not None):
+        self.socket, self._only_address, self._accepted, self._accepts_per_turn = socket, only_address, accepted, accepts_per_turn
+
+    def readable(self):
+        """Accepts new connections. This leaves no work for the end of the turn."""
+        self.accept(self._accepts_per_turn())
+        return True
+
+    cpdef accept(self, int most):
+        try:
+            self._accept(self.socket.fileno(), most)
+        except OSError as failed:
+            self.recover(failed)
+
+    cdef int _accept(self, int listener, int most) except -1:
+        cdef char[ADDRESS_BYTES_MAX] peer, local
+        cdef int fd, count
+        for count in range(most):
+            if count and not has_connection(listener):
+                break
+            fd = accept_connection(listener, peer)
+            if fd < 0:
+                if errno == EAGAIN or errno == ECONNABORTED or errno == EINTR:
+                    break
+                raise OSError(errno, strerror(errno).decode())
+            if self._only_address is None:
+                local_address_of(fd, local)
+            self._accepted(fd, <bytes> peer or self._only_address, self._only_address or <bytes> local)
+        return 0
 
 
 cdef class Admission:
@@ -73,6 +94,11 @@ cdef class Admission:
         part = iovec(<char*> refusal, len(refusal))
         send_parts(fd, &part, 1, False)
         close(fd)
+
+    def admit_for(self, adopt, int fd, bytes address, bytes local_address):
+        """Like a call; `adopt` gets the client."""
+        if (client := self(fd, address, local_address)) is not None:
+            adopt(client)
 
     cpdef bytes refusal(self, bytes address):
         """The error for a client that may not connect, which is counted; None if it may."""

@@ -220,7 +220,7 @@ cdef class Connections(ClientLoop):
         """Closes a client; call it on the main loop. A worker leaves it to the main thread if services have to be told."""
         cdef Connections worker = <Connections> client.worker
         assert_node_locked()
-        if is_parallel and (client.has_state or worker.number != this_thread().number):
+        if is_parallel and (client.has_state or client.is_proxied() or worker.number != this_thread().number):
             if not client.has_stream:
                 poll_for(worker.epoll, EPOLL_CTL_DEL, client.fd, 0)
             client.closing, client.close_reason = True, client.close_reason or reason
@@ -303,7 +303,7 @@ cdef class Connections(ClientLoop):
         try:
             while got > 0:
                 end += got
-                at += self.dispatcher.serve(client, self._buffer + at, end - at, NULL)
+                at += _serve(self, client, self._buffer + at, end - at, NULL)
                 if at == end or client.closing or not end + MISSING_BYTES_MIN <= at + client.parser.needed <= SHARED_BYTES - dropped:
                     break
                 if end - at <= AHEAD_BYTES:  # the start of the buffer is in the processor's cache
@@ -360,7 +360,7 @@ cdef class Connections(ClientLoop):
         cdef size_t at = 0
         cdef Parser waiting = client.parser
         try:
-            at = self.dispatcher.serve(client, client.input.start, client.input.size, blob)
+            at = _serve(self, client, client.input.start, client.input.size, blob)
             if blob != NULL and not at and not client.parser.needed:  # left for later, when it must still be known as long
                 client.parser = waiting
         finally:
@@ -485,6 +485,14 @@ cdef class Connections(ClientLoop):
     def uncork(self, Client client not None):
         if client.socket is None:
             send_corked(client.fd)
+
+
+cdef inline size_t _serve(Connections loop, Client client, const char* data, size_t size, Blob* blob) except? 0 nogil:
+    """The far end of a link signals that a request has to wait: see `node.proxy.sessions.reserving`."""
+    cdef size_t consumed = loop.dispatcher.serve(client, data, size, blob)
+    if client.postponed is not None and client.has_stream and client.block != NULL:
+        (<Stream> client.socket).signal()
+    return consumed
 
 
 cdef inline bint _has_input_limit(Client client) noexcept nogil:

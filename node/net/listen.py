@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from node.base.accepting import ACCEPT_PAUSE_MS
 from node.base.platform import TCP_KEEPIDLE
-from node.net.accepting import accept
+from node.net.accepting import Accepting
 
 _NO_SUCH_ADDRESS = frozenset(
     (
@@ -144,7 +144,7 @@ class ListenerDeps(NamedTuple):
     after: Callable[[int, Callable[[], None]], object]  # schedules a callback after a delay in milliseconds
 
 
-class Listener:
+class Listener(Accepting):
     """A listening socket as the event loop sees it; `accepted` gets each connection.
 
     `accepts_per_turn` limits the connections accepted in one turn. One descriptor is held in reserve. When
@@ -159,10 +159,7 @@ class Listener:
         accepts_per_turn: Callable[[], int],
         deps: ListenerDeps,
     ) -> None:
-        self.socket = listener
-        self._address = _only_address(listener)
-        self._accepted = accepted
-        self._accepts_per_turn = accepts_per_turn
+        super().__init__(listener, _only_address(listener), accepted, accepts_per_turn)
         self._deps = deps
         self._warned_s = -math.inf
         self._reserve: int | None = None
@@ -172,20 +169,12 @@ class Listener:
         self.socket.close()
         self._release_reserve()
 
-    def readable(self) -> bool:
-        """Accepts new connections. This leaves no work for the end of the turn."""
-        self.accept(self._accepts_per_turn())
-        return True
-
-    def accept(self, most: int) -> None:
-        try:
-            accept(self.socket.fileno(), self._address, most, self._accepted)
-        except OSError as failed:
-            if time.monotonic() - self._warned_s >= _WARNING_PERIOD_S:
-                self._warned_s = time.monotonic()
-                self._deps.warn(f"Accepting client connection: {failed.strerror}")
-            if failed.errno not in _OUT_OF_DESCRIPTORS or not self._turn_away():
-                self.pause()
+    def recover(self, failed: OSError) -> None:
+        if time.monotonic() - self._warned_s >= _WARNING_PERIOD_S:
+            self._warned_s = time.monotonic()
+            self._deps.warn(f"Accepting client connection: {failed.strerror}")
+        if failed.errno not in _OUT_OF_DESCRIPTORS or not self._turn_away():
+            self.pause()
 
     def _turn_away(self) -> bool:
         """Accepts and closes the next connection; False if even that fails."""

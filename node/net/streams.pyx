@@ -12,6 +12,7 @@ A frame begins with three big-endian 32-bit words: the stream's index, its seria
     CREDIT  the receiver may send that many more bytes. Each end begins with WINDOW_BYTES.
     END     no more data follows
     CLOSE   the sender has forgotten the stream; the value is a `CloseCode`
+    SIGNAL  a notice for `on_signal` that does not wait behind the stream's data. The first, for no stream, turns them on.
 
 An index is reused at once. The serial number identifies frames for its former stream, which are dropped.
 
@@ -37,7 +38,7 @@ cdef extern from "<arpa/inet.h>" nogil:
     uint32_t ntohl(uint32_t value)
 
 cdef enum:
-    OPEN, DATA, CREDIT, END, CLOSE
+    OPEN, DATA, CREDIT, END, CLOSE, SIGNAL
 
 cdef enum:
     HEADER_BYTES = 12
@@ -48,7 +49,10 @@ cdef enum:
 
 @cython.final
 cdef class Stream:
-    """One end of a stream. `close_code` is the one to send, or the one that has been received."""
+    """One end of a stream. `close_code` is the one to send, or the one that has been received.
+
+    `on_signal` gets the stream's client, and must run no command.
+    """
 
     def __cinit__(self):
         self._credit = WINDOW_BYTES
@@ -135,13 +139,28 @@ cdef class Stream:
             self.trunk._write_header(self, DATA, size)
             move_output(output, &self.trunk.output, size)
 
+    cdef bint has_signals(self) noexcept nogil:
+        return self._peer is not None or (self.trunk is not None and self.trunk._has_signals)
+
+    cdef int signal(self) except -1 nogil:
+        if self._peer is not None:
+            return self._peer._take_signal()
+        if self.has_signals():
+            self.trunk._write_header(self, SIGNAL, 0)
+        return 0
+
+    cdef int _take_signal(self) except -1 with gil:
+        if self.on_signal is not None:
+            self.on_signal(self.client)
+        return 0
+
     def shutdown(self):
         """Ends the other end's input, and drops what has not been flushed."""
         self._send_control(END, 0)
         self._has_output_ended = True
 
     def close(self):
-        self.client = None
+        self.client = self.on_signal = None
         self._send_control(CLOSE, self.close_code)
         self._detach()
         move_output(&self._inbox, NULL, self._inbox.size)
@@ -191,6 +210,11 @@ cdef class Trunk(Client):
         self.write(introduction, len(introduction))
         return stream
 
+    def use_signals(self):
+        """For the side that has connected, if the other knows SIGNAL. Before 0.12 it did not."""
+        self._has_signals = True
+        self._write_header(Stream(), SIGNAL, 0)  # no stream has the serial number 0
+
     cdef Stream _add(self, uint32_t index, uint32_t serial):
         cdef Stream stream = Stream()
         stream.trunk, stream._index, stream._serial = self, index, serial
@@ -220,7 +244,7 @@ cdef class Trunk(Client):
                 continue
             self._frame = _read_header(data + at)
             stream = self._addressee()
-            if self._frame.kind > CLOSE or self._frame.value > WINDOW_BYTES:
+            if self._frame.kind > SIGNAL or self._frame.value > WINDOW_BYTES:
                 self._fail()
             elif self._frame.kind == OPEN:
                 if at + HEADER_BYTES + self._frame.value > size:
@@ -231,6 +255,10 @@ cdef class Trunk(Client):
                 self._missing = self._frame.value
                 if stream != NULL and (<Stream> stream)._inbox.size + (<Stream> stream)._owed + self._missing > WINDOW_BYTES:
                     self._fail()
+            elif self._frame.kind == SIGNAL:
+                self._has_signals = True
+                if stream != NULL:
+                    (<Stream> stream)._take_signal()
             elif stream != NULL:
                 (<Stream> stream)._take_control(self._frame.kind, self._frame.value)
             at += HEADER_BYTES

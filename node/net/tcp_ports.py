@@ -7,6 +7,7 @@ HANDSHAKE_TIMEOUT_S, so that a silent peer cannot hold resources for long.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Protocol
 
 from node.base.parallel import without_node_lock
@@ -75,13 +76,14 @@ class TcpPort:
         self._listeners.clear()
 
     def _listen(self, addresses: tuple[str, ...], port: int) -> None:
-        config, per_turn = self._config, self._accepts_per_turn
+        config = self._config
+        per_turn = partial(config.values.__getitem__, self._accepts_per_turn)  # without the interpreter
         if port:
             for each in tcp_listeners(
                 addresses, port, config[directives.TCP_BACKLOG], is_shared=self._is_shared
             ):
                 set_tcp_options(each, config[directives.TCP_KEEPALIVE])
-                listener = Listener(each, self._accepted, lambda: config[per_turn], self._deps)
+                listener = Listener(each, self._accepted, per_turn, self._deps)
                 self._listeners.append(listener)
                 self._loop.add_to_all(each.fileno(), listener)
         self._bound = (addresses, port)

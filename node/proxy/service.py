@@ -14,10 +14,11 @@ from node.observe.info import Of, Size, Sources
 from node.proxy.commands import load_handlers
 from node.proxy.peers.acceptor import Acceptor
 from node.proxy.peers.login import Login
-from node.proxy.peers.pool import LinkManager, LinkPool, PoolLink
+from node.proxy.peers.pool import LinkManager, LinkPool
 from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.topology import Topology
-from node.proxy.sessions.base import ServerDeps, SessionDeps
+from node.proxy.sessions.base import SessionDeps
+from node.proxy.sessions.lifetime import Sessions
 from node.proxy.sessions.lineages import Lineages
 from node.proxy.sessions.session import LEAVING, Session
 from node.proxy.sessions.topology_watchers import TopologyWatchers
@@ -49,7 +50,7 @@ class Proxy:
             tls=tls,
             cluster=cluster,
             topology=self.topology,
-            requests=InternalRequests(table),
+            requests=InternalRequests(table, context.config),
         )
         self._spare_pools: dict[Client, LinkPool] = {}  # of queries, until the next `_tend`
         self._deps = SessionDeps(
@@ -60,7 +61,8 @@ class Proxy:
             TopologyWatchers(self.topology),
             Lineages(cluster.core.state),
         )
-        self._sessions: set[Session] = set()
+        self._sessions = Sessions(Session, self._deps)
+        self.adopt = self._sessions.adopt
         self._is_ending = False
         self._port = SharedPort(context, faults=faults, core=cluster.core)
         self._accept: Callable[[bool], None] | None = None
@@ -72,20 +74,16 @@ class Proxy:
         cluster.router.on_change.append(self._drain_if_leaving)
         for callbacks in (faults.on_cut, faults.on_healed):
             callbacks.append(lambda _peers: self.topology.note_change())
-        context.clients.on_removed.append(self._removed)
+        context.clients.on_proxied_removed.extend((self._links.removed, self._sessions.removed))
         load_handlers()
-
-    def adopt(self, server: ServerDeps, client: Client) -> None:
-        """Gives a new client of a proxy port its session."""
-        client.proxy = session = Session(client, self._deps)
-        session.server = server
-        self._sessions.add(session)
-        if self._is_leaving or self._port.absence in (LeaveReason.CUT_OFF, LeaveReason.ORDERED):
-            session.drain()
 
     @property
     def _is_leaving(self) -> bool:
         return self._is_ending or not self.topology.has_owners
+
+    @property
+    def _turns_clients_away(self) -> bool:
+        return self._is_leaving or self._port.absence in (LeaveReason.CUT_OFF, LeaveReason.ORDERED)
 
     async def drain(self) -> None:
         """Before a shutdown: closes the proxy ports until `resume`, and waits for their clients' replies."""
@@ -103,27 +101,29 @@ class Proxy:
             return
         before = self._port.absence
         self._port.update(is_leaving=self._is_leaving)
+        self._sessions.is_draining = self._turns_clients_away
         self._accept(not self._is_leaving and self._port.absence is None)
         if self._port.absence is not before:
             self._drain_if_leaving()
         if self._port.absence is LeaveReason.ORDERED:
-            for session in list(self._sessions):
+            for session in list(self._sessions.open):
                 session.client.close(LEAVING)
             for callback in self.on_clients_closed:
                 callback()
 
     def _drain_if_leaving(self) -> None:
-        if self._sessions and (self._is_leaving or self._port.absence is LeaveReason.CUT_OFF):
-            for session in list(self._sessions):
+        self._sessions.is_draining = self._turns_clients_away
+        if self._sessions.open and (self._is_leaving or self._port.absence is LeaveReason.CUT_OFF):
+            for session in list(self._sessions.open):
                 session.drain()
 
     async def _finish_draining(self) -> None:
-        draining = set(self._sessions)
+        draining = set(self._sessions.open)
         with trio.move_on_after(DRAIN_S):
-            while not draining.isdisjoint(self._sessions):
+            while not draining.isdisjoint(self._sessions.open):
                 await trio.sleep(REST_S)
                 self._update_ports()
-        for session in draining & self._sessions:
+        for session in draining & self._sessions.open:
             session.client.close(LEAVING)
 
     def lend_pool(self, client: Client) -> LinkPool:
@@ -138,14 +138,6 @@ class Proxy:
     def take_back(self, client: Client, pool: LinkPool) -> None:
         """Keeps idle links for the client's next query."""
         self._spare_pools[client] = pool
-
-    def _removed(self, client: Client) -> None:
-        if isinstance(client, PoolLink):
-            self._links.removed(client)
-        elif client.proxy is not None:
-            self._sessions.discard(client.proxy)
-            client.proxy.close()
-            client.proxy = None
 
     def _start(self, task: Callable[[], Awaitable[None]]) -> None:
         if self._nursery is not None:  # else the node is ending

@@ -1,6 +1,6 @@
 """Lets ctl pause the writes of a Shoal cluster that runs transactions across shards.
 
-Such a transaction reserves slots at one primary after the other. If it waits at a paused one, it keeps its
+Such a transaction reserves slots at several primaries. If it waits at a paused one, it keeps some of its
 reservations at the others, and those hold up CLIENT PAUSE, CONFIG SET and CLIENT UNPAUSE there.
 """
 

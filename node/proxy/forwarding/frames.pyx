@@ -41,8 +41,9 @@ cpdef list split(bytes data):
     cdef Scanner scanner = Scanner(0, 0)
     cdef size_t at = 0, size
     cdef list frames = []
-    while (size := scan(&scanner, <const char*> data + at, len(data) - at)):
-        frames.append(data[at:at + size])
+    cdef const char* start = data
+    while (size := scan(&scanner, start + at, len(data) - at)):
+        frames.append(start[at:at + size])
         at += size
     return frames
 

@@ -7,6 +7,7 @@ from node.client.held cimport ReplyBatch
 from node.client.queue cimport Queue
 from node.engine.core.blob cimport Blob
 from node.engine.core.buffer cimport Buffer
+from node.net.connections cimport Connections
 from node.proxy.forwarding.frames cimport Scanner
 from node.proxy.forwarding.reply_order cimport Place
 
@@ -41,10 +42,21 @@ cdef class Link(Client):
     cdef bint _is_paused
     cdef bint _is_discarding  # the rest of the current frame
     cdef readonly Client origin
+    cdef public object node, pool
+    cdef public bint was_ready  # its pool has offered it for requests
+    cdef readonly bint is_native
     cdef public bytes refusal
     cdef public object on_push, on_long_reply
 
     cdef void forward(self, Sent* sent) noexcept nogil
+    cpdef ask(self, bytes requests, int reply_count, callback, bint is_read=*)
+    cpdef connect(self, Connections loop, int fd, socket, Client origin)
+    cpdef retire(self)
+    cpdef report_loss(self)
+    cdef bint has_signals(self) noexcept
+    cdef bint watch_signals(self, callback) noexcept
+    cdef void ignore_signals(self) noexcept
+    cdef int signal(self) except -1
     cdef int _buffer_long(self, const char* data, size_t size) except -1 nogil
     cdef bint _has_room(self, const Sent* sent, size_t size) except -1 with gil
     cdef void _clear_frames(self) noexcept nogil

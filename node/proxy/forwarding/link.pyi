@@ -18,6 +18,9 @@ class Link(Client):
     on_push: Callable[[bytes], None] | None
     on_long_reply: Callable[[int], None] | None
     origin: Client
+    node: tuple[str, int]
+    is_native: bool
+    was_ready: bool
     refusal: bytes | None
     is_idle: bool
     def connect(self, loop: Connections, fd: int, socket: object, origin: Client) -> None: ...

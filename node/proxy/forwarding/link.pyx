@@ -30,7 +30,6 @@ from node.engine.core.buffer cimport append, close, exempt_buffer
 from node.engine.core.memory cimport allocate_exempt, count_exempt, free_exempt, give_block, is_exempt, resized, take_block
 from node.engine.core.transit cimport count_transit
 from node.engine.request cimport LARGE_BYTES
-from node.net.connections cimport Connections
 from node.net.streams cimport Stream
 from node.proxy.forwarding.frames cimport REPLY_COPIES, is_inside, scan, split
 from node.proxy.forwarding.reply_order cimport ReplyOrder, abandon, fill, order_of
@@ -82,16 +81,18 @@ cdef class Forwarded(Place):
 cdef class Link(Client):
     """A connection to a node, for the requests of one client.
 
-    `origin` is the client that it works for. `on_push` gets each frame that answers no request.
+    `origin` is the client that it works for, and `node` the address that it leads to. `on_push` gets each frame that answers
+    no request. `is_native`: the other node knows it as a link, and takes Shoal's internal requests on it.
 
     `on_long_reply` gets the size of a long bulk string before it is buffered, and may close the link.
     `refusal` is the error if the other node has refused the link, and so has run none of its requests.
     """
 
-    def connect(self, Connections loop not None, int fd, socket, Client origin not None):
+    cpdef connect(self, Connections loop, int fd, socket, Client origin):
         """Attaches the link to a socket. `socket` is as for `Connections.attach`. Raises OSError."""
-        self.is_link, self.has_state, self.origin = True, True, origin
+        self.is_link, self.origin = True, origin
         loop.attach(self, fd, socket)
+        self.is_native = self.has_stream
 
     def __dealloc__(self):
         cdef Sent* sent
@@ -115,7 +116,7 @@ cdef class Link(Client):
         if self.is_connected:
             share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
 
-    def ask(self, bytes requests not None, int reply_count, callback not None, bint is_read=False):
+    cpdef ask(self, bytes requests, int reply_count, callback, bint is_read=False):
         """Sends requests. `callback` gets the list of replies, or None if the link is lost first. The link must be connected.
 
         `is_read`: they can be repeated, so an error may replace a reply while memory is short.
@@ -138,13 +139,31 @@ cdef class Link(Client):
         if not is_parallel and self.main_loop.is_parked:
             self.main_loop.wake()
 
-    def retire(self):
+    cdef bint has_signals(self) noexcept:
+        return self.has_stream and (<Stream> self.socket).has_signals()
+
+    cdef bint watch_signals(self, callback) noexcept:
+        """Calls back whenever the next requests have to wait. False if that might not be told: an earlier one may wait already."""
+        if not self.has_signals() or has_items(&self._sent):
+            return False
+        (<Stream> self.socket).on_signal = callback
+        return True
+
+    cdef void ignore_signals(self) noexcept:
+        if self.has_stream:
+            (<Stream> self.socket).on_signal = None
+
+    cdef int signal(self) except -1:
+        """Releases the link's reservation, without a reply."""
+        return (<Stream> self.socket).signal()
+
+    cpdef retire(self):
         """Closes a link that is no longer needed. If it has only forwarded requests, it has left no state at its far end."""
         if self.has_stream and self._callbacks is None and not has_items(&self._sent):
             (<Stream> self.socket).closes_lazily = True
         self.close()
 
-    def report_loss(self):
+    cpdef report_loss(self):
         """Reports the requests of a link that has been closed."""
         self._clear_frames()
         while has_items(&self._sent):

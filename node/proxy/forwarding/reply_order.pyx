@@ -26,9 +26,6 @@ _STALLED.is_counted = False
 
 
 cdef class ReplyOrder(Forwarder):
-    def __init__(self, Client client not None, ClientTable clients not None):
-        self.client, self._clients = client, clients
-
     cdef ReplyBatch* reserve(self, Call call) noexcept nogil:
         """A place for the reply to the current request. It takes none while CLIENT REPLY suppresses replies."""
         cdef ReplyBatch* place = new_batch()
@@ -58,10 +55,6 @@ cdef class ReplyOrder(Forwarder):
             count_exempt(-<Py_ssize_t> self._kept_bytes)
         self.gathered_bytes = self._kept_bytes = 0
 
-    def close(self):
-        """Call when the client has gone."""
-        self._forget_gathered()
-
     cdef void _answered(self) noexcept nogil:
         self._forget_gathered()
         self.client.schedule()
@@ -72,6 +65,10 @@ cdef class ReplyOrder(Forwarder):
         if not is_parallel and self.client.main_loop.is_parked:
             self.client.main_loop.wake()
 
+    cdef int end_rounds(self, Place place, bytes reply) except -1:
+        """Takes the outcome of work in rounds.pyx."""
+        raise NotImplementedError
+
 
 cdef class Place:
     """A place for Python code, which must `fill` it."""
@@ -80,7 +77,7 @@ cdef class Place:
         if self.batch != NULL:
             abandon(self.batch)
 
-    def fill(self, bytes reply not None):
+    cpdef fill(self, bytes reply):
         cdef ReplyBatch* batch = self.batch
         self.batch = NULL
         if batch != NULL:

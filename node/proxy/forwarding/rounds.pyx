@@ -5,6 +5,7 @@ The work is a generator. Replies resume it directly from the event loop, which c
 
 - a list of tuples of a link, encoded requests and the number of their replies. For each it gets the replies, or None if
   the link was lost;
+- a `Step`, which asks links by itself;
 - or, for a step that has to connect or sleep, a coroutine function. It gets that step's exception.
 
 Its last item is the reply for the client.
@@ -19,13 +20,9 @@ from node.client.table import INTERNAL_ERROR
 
 @cython.final
 cdef class RoundRunner:
-    cdef object _session, _rounds, _place
-    cdef list _replies
-    cdef Py_ssize_t _missing
-    cdef bint _is_read
-
     cdef int resume(self, error) except -1:
         cdef Callback callback
+        cdef Link link
         try:
             step = self._rounds.send(self._replies) if error is None else self._rounds.throw(error)
         except Exception as failed:  # a bug costs only this client
@@ -44,6 +41,9 @@ cdef class RoundRunner:
                     callback(None)
                 else:
                     link.ask(requests, reply_count, callback, self._is_read)
+        elif isinstance(step, Step):
+            (<Step> step)._runner = self
+            (<Step> step).begin()
         else:
             self._session.deps.start(partial(self._wait_for, step))
         return 0
@@ -55,6 +55,16 @@ cdef class RoundRunner:
             self.resume(failed)
         else:
             self.resume(None)
+
+
+cdef class Step:
+    cdef int begin(self) except -1:
+        raise NotImplementedError
+
+    cdef int end(self) except -1:
+        """Resumes the work."""
+        runner, self._runner = self._runner, None
+        return runner.resume(None)
 
 
 @cython.final
@@ -69,14 +79,19 @@ cdef class Callback:
             self.runner.resume(None)
 
 
-def run_rounds(session, rounds, place, bint is_read):
+cdef int run_rounds(ReplyOrder session, rounds, Place place, bint is_read) except -1:
     """Ends with `session.end_rounds(place, reply)`. `is_read` is as for `Link.ask`."""
     cdef RoundRunner runner = RoundRunner.__new__(RoundRunner)
     runner._session, runner._rounds, runner._place, runner._is_read = session, rounds, place, is_read
-    runner.resume(None)
+    return runner.resume(None)
 
 
-def send(link, requests, reply_count):
+cpdef int send(Link link, bytes requests, int reply_count) except -1:
     """Sends requests whose replies do not matter, unless the link is lost."""
     if not link.closing:
-        link.ask(requests, reply_count, lambda _replies: None)
+        link.ask(requests, reply_count, _ignore)
+    return 0
+
+
+def _ignore(_replies):
+    pass

@@ -1,19 +1,11 @@
 from node.client.client import Client
 from node.client.table import ClientTable
+from node.proxy.forwarding.owners import Owners
 from node.proxy.forwarding.reply_order import ReplyOrder
 from node.proxy.peers.requests import InternalRequests
 from node.proxy.sessions.transactions import WatchedKeys
 
 def slot_tag(slot: int) -> bytes: ...
-
-class Owners:
-    version: int
-    forwarded_count: int
-    def assign(self, first: int, last: int, number: int) -> None: ...
-    def number_of(self, slot: int) -> int: ...
-
-class NumberedLinks:
-    def clear_cache(self) -> None: ...
 
 class WrittenSlots:
     def add(self, slot: int) -> None: ...
@@ -24,15 +16,12 @@ class WrittenSlots:
 
 class Routing(ReplyOrder):
     is_stale: bool
-    skips_tracking: bool
     is_in_rounds: bool
     tracked_requests: int
     watch: WatchedKeys | None
+    requests: InternalRequests
+    written: WrittenSlots
     def __init__(
-        self,
-        client: Client,
-        clients: ClientTable,
-        owners: Owners,
-        written: WrittenSlots,
-        requests: InternalRequests,
+        self, client: Client, clients: ClientTable, owners: Owners, requests: InternalRequests
     ) -> None: ...
+    def spans_slots(self) -> bool: ...

@@ -6,39 +6,34 @@ the routes have changed since the earlier ones left. So does one without a slot,
 which may change what links the client needs, or depend on all that came before.
 """
 
-from cpython.object cimport PyObject
-from libc.stdint cimport uint8_t, uint16_t, uint64_t
 from libc.string cimport memset, strlen
 
 from node.base.atomics cimport peek_int
-from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len, list_item, list_len
+from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len
 from node.base.parallel cimport ensure_node_lock
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
 from node.client.output_room cimport has_output_room
-from node.dispatch.call cimport Call
+from node.client.table cimport ClientTable
 from node.dispatch.checks cimport ADMITTED, BLOCKED, QUEUED, REJECTED, SERVED, TAKEN
 from node.engine.core.buffer cimport append
 from node.engine.core.blob cimport SHARED_BYTES_MIN
 from node.engine.core.crc16 cimport tag_of
 from node.engine.core.spliced cimport run_at, spliced_bytes
-from node.engine.keyspace.slots cimport SLOTS
 from node.engine.request cimport LARGE_BYTES
-from node.proxy.forwarding.link cimport Link, Sent, give_back, has_backlog, new_sent, wait_for_reader
-from node.proxy.forwarding.reply_order cimport Place, ReplyOrder
-from node.proxy.forwarding.splitting cimport Part, Pieces
+from node.proxy.forwarding.link cimport Link, give_back, has_backlog, new_sent, wait_for_reader
+from node.proxy.forwarding.reply_order cimport Place
+from node.proxy.forwarding.rounds cimport run_rounds
 from node.registry.command cimport (
     ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, ONE_NODE, READONLY, SESSION, SPLIT_PAIRS, SUBSCRIPTION, WATCH, WRITE,
 )
 
 from node.base.errors import CommandError
-from node.proxy.forwarding.rounds import run_rounds
 
 
 cdef enum:
     AWAITED_MAX = 1024  # for one client, like the next
     SENT_BYTES_MAX = 4 << 20
-    BITMAP_BYTES = 2048  # a bit for each slot
     KEY_BYTES = 128  # about the memory for each key of a request that is split
     OBJECT_BYTES = 48  # that an argument takes more in Python
     COPIES = 3  # of a request that is split or waits for a link, at most
@@ -51,62 +46,13 @@ def slot_tag(int slot):
     return <bytes> tag_of(slot)
 
 
-cdef class Owners:
-    """The number of each slot's owner; 0 if it has none that can be reached. A subclass assigns them."""
-
-    cdef uint16_t[SLOTS] _numbers
-    cdef public uint64_t version  # of the routes
-    cdef public Py_ssize_t forwarded_count
-
-    def assign(self, int first, int last, uint16_t number):
-        for slot in range(first, last + 1):
-            self._numbers[slot] = number
-
-    def number_of(self, int slot):
-        return self._numbers[slot]
-
-
-cdef class NumberedLinks:
-    """Caches a pool's links by the numbers of `Owners`. A subclass has `ready_for(slot)`."""
-
-    cdef list _numbered
-    cdef uint64_t _version
-
-    def __cinit__(self):
-        self._numbered = []
-
-    def clear_cache(self):
-        self._numbered = []
-
-    cdef PyObject* link_for(self, Owners owners, int slot) except? NULL nogil:
-        """NULL if none is ready."""
-        cdef int number = owners._numbers[slot]
-        cdef PyObject* link = <PyObject*> None
-        if self._version == owners.version and number < list_len(self._numbered):
-            link = list_item(self._numbered, number)
-        return link if link != <PyObject*> None and not (<Link> link).closing else self._look_up(owners, slot)
-
-    cdef PyObject* _look_up(self, Owners owners, int slot) except? NULL with gil:
-        link = self.ready_for(slot)
-        if self._version != owners.version:
-            self._version, self._numbered = owners.version, []
-        self._numbered += [None] * (owners._numbers[slot] + 1 - len(self._numbered))
-        self._numbered[owners._numbers[slot]] = link
-        return NULL if link is None else <PyObject*> link
-
-
 cdef class WrittenSlots:
     """The base of `node.proxy.sessions.pending_writes.PendingWrites`. Bitmaps are those of `gossip.slots.SlotSet`."""
-
-    cdef uint8_t[BITMAP_BYTES] _bits
-
-    cdef inline void mark(self, int slot) noexcept nogil:
-        self._bits[slot >> 3] |= 1 << (slot & 7)
 
     def add(self, int slot):
         self.mark(slot)
 
-    def add_part(self, Part part not None):
+    cdef void add_part(self, Part part) noexcept:
         for number in range(part.count()):
             self.mark(part.piece(number).slot)
 
@@ -133,25 +79,28 @@ cdef class Routing(ReplyOrder):
     `pool` has the client's links, unless `is_stale`.
     """
 
-    cdef Owners _owners
-    cdef bytes _multi, _exec, _untracked  # encoded
-    cdef uint64_t _version  # of the routes by which the awaited requests left
-    cdef public NumberedLinks pool
-    cdef readonly WrittenSlots written
-    cdef public bint is_stale
-    cdef readonly uint64_t tracked_requests  # whose replies the client may have cached
-    cdef public bint has_hung_up  # the event loop has seen the end of the client's input
-    cdef public object watch  # a `WatchedKeys` of node.proxy.sessions.transactions, until its links know that it has ended
-    cdef public bint is_in_rounds
-
-    def __init__(self, client, clients, Owners owners not None, WrittenSlots written not None, requests):
-        super().__init__(client, clients)
+    def __init__(self, Client client not None, ClientTable clients not None, Owners owners not None, requests):
+        self.client, self._clients, self._owners, self.requests, self.is_stale = client, clients, owners, requests, True
         self._multi, self._exec, self._untracked = requests.multi, requests.exec, requests.untracked
-        self._owners, self.written, self.is_stale, self.client.has_state = owners, written, True, True
 
     @property
-    def skips_tracking(self):
+    def written(self):
+        return <object> self._written_slots()
+
+    cdef PyObject* _written_slots(self) except NULL nogil:
+        """A client that only reads needs none."""
+        if self._written is None:
+            ensure_node_lock()
+            with gil:
+                self._written = self.new_written()
+        return <PyObject*> self._written
+
+    cdef bint skips_tracking(self) noexcept:
         return _skips_tracking(self.client)
+
+    cpdef bint spans_slots(self) except -1:
+        """Whether the client's transactions may span slots."""
+        return self.requests.may_span_slots
 
     cdef int admit(self, Call call) except -1 nogil:
         cdef int slot, route = call.command.route
@@ -199,7 +148,7 @@ cdef class Routing(ReplyOrder):
                 return self.stall(call)
             return self._serve_in_session(call) if route in (SESSION, ONE_NODE) else ADMITTED
         if call.command.is_queued:
-            return QUEUED if call.command.is_split() and self._spans_slots() else self._serve_in_session(call)
+            return QUEUED if call.command.is_split() and _spans_slots(self) else self._serve_in_session(call)
         if transaction.is_broken:
             call.reply(_BROKEN, strlen(_BROKEN))
             self.client.end_transaction()
@@ -208,9 +157,6 @@ cdef class Routing(ReplyOrder):
             return self.stall(call) if self.awaited else self._coordinate(call)
         self._end_watch()
         return self._route(call, transaction.slot if transaction.slot != NO_SLOT else max(self.client.db.only_slot, 0))
-
-    cdef bint _spans_slots(self) except -1 with gil:
-        return self.spans_slots()
 
     cdef int _end_watch(self) except -1 nogil:
         """UNWATCH and DISCARD run here, and the links learn of them only when it matters."""
@@ -241,9 +187,9 @@ cdef class Routing(ReplyOrder):
         self.on_links += 1
         return self._send(self._take(call), slot, link)
 
-    cdef inline int _run_here(self, Call call, int slot) noexcept nogil:
+    cdef inline int _run_here(self, Call call, int slot) except -1 nogil:
         if _is_write(call):
-            self.written.mark(slot)
+            (<WrittenSlots> self._written_slots()).mark(slot)
         return ADMITTED
 
     cdef int _drop_rest(self) except -1 nogil:
@@ -264,7 +210,7 @@ cdef class Routing(ReplyOrder):
         if self.is_stale:
             with gil:
                 self.choose_pool()
-        return self.pool.link_for(self._owners, slot)
+        return self.pool.link_for(slot)
 
     cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil:
         """Sends a request on a link. The caller has counted it among those `on_links`."""
@@ -274,7 +220,7 @@ cdef class Routing(ReplyOrder):
         self._owners.forwarded_count += 1
         if link != NULL:
             if sent.is_write:
-                self.written.mark(slot)
+                (<WrittenSlots> self._written_slots()).mark(slot)
             (<Link> link).forward(sent)
             return TAKEN
         with gil:
@@ -311,10 +257,10 @@ cdef class Routing(ReplyOrder):
             call.fail(refused.text)
             return REJECTED
         self.is_in_rounds = True
-        run_rounds(self, rounds, self.exclusive_place(call), not is_write)
+        run_rounds(self, rounds, <Place> self.exclusive_place(call), not is_write)
         return TAKEN
 
-    def divide(self, Pieces pieces not None, dict redirects not None):
+    cdef divide(self, Pieces pieces, dict redirects):
         """Returns the parts for the pieces that are left, or else a slot whose link is not ready."""
         cdef int slot
         pieces.begin_division()
@@ -332,6 +278,14 @@ cdef class Routing(ReplyOrder):
         cdef list parts = pieces.end_division()
         self._owners.forwarded_count += len(parts)
         return parts
+
+    cdef int end_rounds(self, Place place, bytes reply) except -1:
+        self.is_in_rounds = False
+        if self.client.closing:
+            self.end_last_rounds(place, reply)
+        else:
+            place.fill(reply)
+        return 0
 
     def try_resume(self):
         """Ends the wait for the client to read, as for a paused link."""
@@ -382,10 +336,14 @@ cdef class Routing(ReplyOrder):
             self.start(work, self.exclusive_place(call))
         return ADMITTED if runs_here else TAKEN
 
-    def exclusive_place(self, Call call not None):
+    cpdef exclusive_place(self, Call call):
         cdef Place place = Place.__new__(Place)
         place.batch, self.is_exclusive = self.reserve(call), True
         return place
+
+
+cdef bint _spans_slots(Routing session) except -1 with gil:
+    return session.spans_slots()
 
 
 cdef inline bint _skips_tracking(Client client) noexcept nogil:

@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t
 
 from node.dispatch.call cimport Call
 from node.engine.core.buffer cimport Buffer
+from node.proxy.forwarding.link cimport Link
 
 
 cdef struct Span:  # in `Pieces._text`
@@ -40,8 +41,7 @@ cdef class Part
 cdef class Pieces:
     cdef Buffer _text, _wholes, _pieces
     cdef list _replies
-    cdef dict _parts
-    cdef Part _last  # that a piece was assigned to
+    cdef dict _parts  # by link, or by slot
     cdef int _any_slot
 
     cdef int add_request(self, Call call) except -1
@@ -49,7 +49,7 @@ cdef class Pieces:
     cdef void _add(self, int whole, int slot, Span key, size_t end) noexcept
     cdef int begin_division(self) except -1
     cdef int slot_to_assign(self, size_t index) noexcept
-    cdef int assign(self, size_t index, link) except -1
+    cdef int assign(self, size_t index, Link link) except -1
     cdef list end_division(self)
     cdef bytes reply(self, bint is_transaction)
     cdef void _copy(self, Buffer* into, size_t start, size_t end) noexcept
@@ -59,16 +59,17 @@ cdef class Pieces:
 
 
 cdef class Part:
-    cdef readonly object link
+    cdef readonly Link link
     cdef readonly int request_count
     cdef Pieces _all
     cdef Buffer _indexes
 
     cdef void _add(self, size_t index) noexcept
     cdef size_t _end_of_request(self, size_t first) noexcept
-    cpdef bytes encode(self, bytes prefix)
+    cdef bytes encode(self, bytes before, list argv, bytes after)
     cdef bytes encode_keys(self, list argv)
-    cpdef answer(self, bytes reply, bint is_transaction)
+    cdef void _append_keys(self, list argv) noexcept
+    cdef int answer(self, bytes reply, bint is_transaction) except -1
 
     cdef inline size_t count(self) noexcept:
         return self._indexes.size // sizeof(size_t)

@@ -16,7 +16,7 @@ from node.client.modes cimport NO_SLOT, Cursor, Transaction, queued_command, que
 from node.dispatch.call cimport append_bulk, append_length
 from node.dispatch.dispatcher cimport Dispatcher
 from node.engine.core.blob cimport SHARED_BYTES_MIN
-from node.engine.core.buffer cimport append, close, exempt_buffer
+from node.engine.core.buffer cimport append, close, exempt_buffer, reserve
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.spliced cimport Run
 from node.engine.request cimport LARGE_BYTES
@@ -27,6 +27,9 @@ from node.proxy.forwarding.frames import TOO_LARGE, text
 
 cdef enum:
     WATCHED = -1
+    KEPT_ENCODED_BYTES = 4096
+
+cdef Buffer _encoded  # for one function at a time; the GIL guards it
 
 
 @cython.final
@@ -50,6 +53,7 @@ cdef class Pieces:
         cdef int key_count = call.key_count
         call.encode(&self._text)
         end = self._text.size
+        reserve(&self._pieces, key_count * sizeof(Piece))
         for number in range(key_count):
             arg = call.keys()[number]
             if step:
@@ -116,17 +120,16 @@ cdef class Pieces:
             piece.slot = max(self._any_slot, 0)
         return NO_SLOT if piece.is_done else piece.slot
 
-    cdef int assign(self, size_t index, link) except -1:
-        cdef Part part = self._last if self._last is not None and self._last.link is link else self._parts.get(link)
-        if part is not None:
-            self._last = part
-        else:
-            part = self._parts.setdefault(link if link.is_native else self.slot_to_assign(index), Part.__new__(Part, self, link))
+    cdef int assign(self, size_t index, Link link) except -1:
+        name = link if link.is_native else self.slot_to_assign(index)
+        cdef Part part = self._parts.get(name)
+        if part is None:
+            part = self._parts[name] = Part.__new__(Part, self, link)
         part._add(index)
         return 0
 
     cdef list end_division(self):
-        parts, self._parts, self._last = list(self._parts.values()), None, None
+        parts, self._parts = list(self._parts.values()), None
         if self._text.size + self._pieces.size >= SHARED_BYTES_MIN:
             exempt_buffer(&self._text)
             exempt_buffer(&self._wholes)
@@ -137,7 +140,6 @@ cdef class Pieces:
 
     cdef bytes reply(self, bint is_transaction):
         """Joins the replies, once all pieces have been answered."""
-        cdef Buffer joined = Buffer(NULL, 0, 0)
         cdef const Piece* pieces = <Piece*> self._pieces.start
         cdef const Whole* whole
         cdef size_t index, number, size = 0
@@ -146,19 +148,19 @@ cdef class Pieces:
         if size > LARGE_BYTES and not can_allocate(REPLY_COPIES * size):
             return TOO_LARGE
         if is_transaction:
-            append_length(&joined, c"*", self._wholes.size // sizeof(Whole))
+            append_length(&_encoded, c"*", self._wholes.size // sizeof(Whole))
         for index in range(self._wholes.size // sizeof(Whole)):
             whole = <Whole*> self._wholes.start + index
             if whole.reply.size:
-                append(&joined, whole.reply.start, whole.reply.size)
+                append(&_encoded, whole.reply.start, whole.reply.size)
             elif whole.route == SPLIT_COUNTS:
-                append_length(&joined, c":", whole.total)
+                append_length(&_encoded, c":", whole.total)
             else:
-                append_length(&joined, c"*", whole.key_count)
+                append_length(&_encoded, c"*", whole.key_count)
                 for number in range(whole.key_count):
-                    append(&joined, pieces[number].value.start, pieces[number].value.size)
+                    append(&_encoded, pieces[number].value.start, pieces[number].value.size)
             pieces += whole.key_count or 1
-        return _as_bytes(&joined)
+        return _take_encoded()
 
     cdef void _copy(self, Buffer* into, size_t start, size_t end) noexcept:
         append(into, self._text.start + start, end - start)
@@ -166,7 +168,7 @@ cdef class Pieces:
 
 @cython.final
 cdef class Part:
-    def __cinit__(self, Pieces pieces not None, link):
+    def __cinit__(self, Pieces pieces not None, Link link):
         self._all, self.link = pieces, link
 
     def __dealloc__(self):
@@ -204,37 +206,40 @@ cdef class Part:
             end += 1
         return end
 
-    cpdef bytes encode(self, bytes prefix):
-        """Encodes the part's requests after `prefix`."""
-        cdef Buffer encoded = Buffer(NULL, 0, 0)
+    cdef bytes encode(self, bytes before, list argv, bytes after):
+        """Encodes the part's requests between two others. Unless `argv` is None, `encode_keys` precedes `after`."""
         cdef size_t number, first, end = 0
-        if prefix:
-            append(&encoded, <const char*> prefix, len(prefix))
+        append(&_encoded, <const char*> before, len(before))
         for _ in range(self.request_count):
             first, end = end, self._end_of_request(end)
             whole = <Whole*> self._all._wholes.start + self.piece(first).whole
-            append_length(&encoded, c"*", whole.shared_count + whole.step * (end - first))
-            self._all._copy(&encoded, whole.name.start, whole.name.end)
+            append_length(&_encoded, c"*", whole.shared_count + whole.step * (end - first))
+            self._all._copy(&_encoded, whole.name.start, whole.name.end)
             for number in range(first, end):
-                self._all._copy(&encoded, self.piece(number).key.start, self.piece(number).end)
-            self._all._copy(&encoded, whole.rest.start, whole.rest.end)
-        return _as_bytes(&encoded)
+                self._all._copy(&_encoded, self.piece(number).key.start, self.piece(number).end)
+            self._all._copy(&_encoded, whole.rest.start, whole.rest.end)
+        if argv is not None:
+            self._append_keys(argv)
+        append(&_encoded, <const char*> after, len(after))
+        return _take_encoded()
 
     cdef bytes encode_keys(self, list argv):
         """The request `argv` with its keys as further arguments."""
-        cdef Buffer encoded = Buffer(NULL, 0, 0)
+        self._append_keys(argv)
+        return _take_encoded()
+
+    cdef void _append_keys(self, list argv) noexcept:
         cdef size_t number, count = len(argv)
         cdef bytes argument
         for number in range(self.count()):
             count += self.piece(number).key.end != 0
-        append_length(&encoded, c"*", count)
+        append_length(&_encoded, c"*", count)
         for argument in argv:
-            append_bulk(&encoded, argument, len(argument))
+            append_bulk(&_encoded, argument, len(argument))
         for number in range(self.count()):
-            self._all._copy(&encoded, self.piece(number).key.start, self.piece(number).key.end)
-        return _as_bytes(&encoded)
+            self._all._copy(&_encoded, self.piece(number).key.start, self.piece(number).key.end)
 
-    cpdef answer(self, bytes reply, bint is_transaction):
+    cdef int answer(self, bytes reply, bint is_transaction) except -1:
         """Takes the reply to its only request, or to its EXEC. An error becomes the reply to the whole request."""
         cdef Reply rest = Reply(reply, len(reply)), frame
         cdef size_t number, first, end = 0
@@ -257,6 +262,7 @@ cdef class Part:
                 whole.reply = frame
         for number in range(self.count()):
             self.piece(number).is_done = True
+        return 0
 
 
 cdef inline size_t _line_bytes(size_t number) noexcept:
@@ -286,8 +292,10 @@ cdef inline Reply _next_frame(Reply* rest) except *:
     return frame
 
 
-cdef bytes _as_bytes(Buffer* buffer):
+cdef bytes _take_encoded():
     try:
-        return buffer.start[:buffer.size]
+        return _encoded.start[:_encoded.size]
     finally:
-        close(buffer)
+        _encoded.size = 0
+        if _encoded.capacity > KEPT_ENCODED_BYTES:
+            close(&_encoded)

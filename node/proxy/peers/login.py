@@ -19,18 +19,6 @@ class Login(NamedTuple):
     no_evict: bool = False
     tracking: tuple[bytes, ...] = ()
 
-    @classmethod
-    def of(cls, client: Client) -> Login:
-        tracked, tracking = client.tracked, []
-        if tracked is not None:
-            tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
-            tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
-            tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
-        flags = client.no_touch, client.no_evict
-        return cls(
-            client.user, client.plain_password, client.protocol, client.db.index, *flags, tuple(tracking)
-        )
-
     def is_like(self, other: Login) -> bool:
         """Whether a client may have links for both at once."""
         return (self.user, self.protocol, self.tracking) == (other.user, other.protocol, other.tracking)
@@ -48,3 +36,13 @@ class Login(NamedTuple):
         if self.tracking:
             requests.append([b"CLIENT", b"TRACKING", *self.tracking])
         return requests
+
+
+def tracking_of(client: Client) -> tuple[bytes, ...]:
+    """The arguments of CLIENT TRACKING for the links of a client that tracks keys."""
+    tracked = client.tracked
+    assert tracked is not None
+    tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
+    tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
+    tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
+    return tuple(tracking)

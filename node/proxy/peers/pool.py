@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple
 
 import trio
@@ -22,14 +22,12 @@ from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.context import NodeContext
-from node.net.streams import CloseCode, Stream, Trunk
+from node.net.streams import Stream
 from node.proxy.forwarding.link import Link
-from node.proxy.forwarding.routing import NumberedLinks
-from node.proxy.peers.acceptor import LINKS, Acceptor, challenge_prefix
-from node.proxy.peers.login import Login
-from node.proxy.peers.refusals import UNPROVEN_LOGIN
+from node.proxy.forwarding.native_links import NativeLinks, ReadyLinks
+from node.proxy.peers.acceptor import CONFIRMED, LINKS, Acceptor, challenge_prefix
 from node.proxy.peers.requests import InternalRequests
-from node.proxy.peers.topology import SELF, Address, Topology
+from node.proxy.peers.topology import Address, Topology
 from node.resp.stream import LinkError, connect
 from node.tls.contexts import Tls
 from node.tls.socket import TlsSocket, take_over
@@ -39,11 +37,6 @@ IDLE_MS = 60_000
 RETRY_S = 0.1
 PLAIN_MS = 5_000  # for so long, a node that takes no trunk is not asked again
 _NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: log in with AUTH\r\n"
-_REFUSALS: dict[int, bytes] = {
-    CloseCode.UNKNOWN_USER: b"-WRONGPASS Another node does not know this user: create it on all nodes\r\n",
-    CloseCode.UNPROVEN_LOGIN: UNPROVEN_LOGIN,
-    CloseCode.UNKNOWN_DATABASE: b"-ERR DB index is out of range\r\n",
-}
 
 
 class NoLinkError(Exception):
@@ -59,10 +52,7 @@ class NoLinkError(Exception):
 
 class PoolLink(Link):
     pool: LinkPool
-    node: Address
     _awaited: trio.Event | None = None
-    was_ready = False
-    is_native = False  # the other node knows it as a link, and takes Shoal's internal requests on it
 
     async def call(self, requests: bytes, reply_count: int, *, is_read: bool = False) -> list[bytes] | None:
         """Sends requests and returns their replies; None if the link is lost before the last one."""
@@ -118,7 +108,7 @@ class ConnectAttempts(dict[Address, tuple[trio.Event, list[NoLinkError]]]):
             done.set()
 
 
-class LinkManager:
+class LinkManager(NativeLinks):
     """Opens links and trunks, and has all that are open."""
 
     def __init__(
@@ -131,34 +121,14 @@ class LinkManager:
         topology: Topology,
         requests: InternalRequests,
     ) -> None:
+        super().__init__(context, acceptor, topology, PoolLink)
         self._config = context.config
-        self._loop = context.loop
-        self._clients = context.clients
-        self._acceptor = acceptor
         self._tls = tls
         self._cluster = cluster
-        self.topology = topology
         self.requests = requests
-        self.open: set[PoolLink] = set()
         self._plain: set[PoolLink] = set()
-        self._trunks: dict[Address, Trunk] = {}
         self._plain_until_ms: dict[Address, int] = {}
         self._attempts = ConnectAttempts()
-
-    def open_native(self, pool: LinkPool, node: Address, client: Client) -> PoolLink | None:
-        """Opens a link without waiting; None if there is no trunk to the node."""
-        if node == SELF:
-            stream, far_end = Stream.pair()
-            self._acceptor.accept(None, far_end, self._acceptor.introduction(None, client, pool.login))
-        elif (trunk := self._trunks.get(node)) is not None and not trunk.closing:
-            stream = trunk.open(self._acceptor.introduction(trunk, client, pool.login))
-        else:
-            return None
-        link = self._new_link(pool, node, client)
-        link.connect(self._loop, -1, stream, client)
-        link.is_native = True
-        self.open.add(link)
-        return link
 
     async def connect(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
         """Opens a link, which has yet to send the requests of its `Login`. Raises NoLinkError."""
@@ -168,11 +138,6 @@ class LinkManager:
                     raise NoLinkError(_NO_PASSWORD)
                 return await self._open_plain(pool, node, client)
             await self._attempts.share(node, partial(self._open_trunk, pool, node, client))
-        return link
-
-    def _new_link(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
-        link = PoolLink(next(self._clients.next_ids), client.databases, client.changes, client.served)
-        link.pool, link.node = pool, node
         return link
 
     async def _open_trunk(self, pool: LinkPool, node: Address, client: Client) -> None:
@@ -192,26 +157,35 @@ class LinkManager:
                 raise NoLinkError(replies[0])
             else:
                 challenge = replies[0][1:-2]
-                await self._prove_membership(link, challenge)
+                answer = await self._prove_membership(link, challenge)
                 self._trunks[node] = self._acceptor.make_trunk(link, challenge)
+                if answer == [CONFIRMED]:
+                    self._trunks[node].use_signals()
         except OSError:
             raise NoLinkError from None
         finally:
             link.close()
 
-    async def _prove_membership(self, link: PoolLink, challenge: bytes) -> None:
-        """Repeats the challenge on the bus, which may lose it, until the node answers. Raises NoLinkError."""
+    async def _prove_membership(self, link: PoolLink, challenge: bytes) -> list[bytes]:
+        """Repeats the challenge on the bus, which may lose it. Returns the answer; raises NoLinkError."""
+        answer: list[bytes] = []
+
+        def take(replies: list[bytes] | None) -> None:
+            answer.extend(replies or ())
+            answered.set()
+
         member, answered = self.topology.member_at(link.node), trio.Event()
         if member is None or link.closing or not challenge.startswith(challenge_prefix(member.node_id)):
             raise NoLinkError
-        link.ask(b"", 1, lambda _replies: answered.set())
+        link.ask(b"", 1, take)
         with trio.move_on_after(CONNECT_TIMEOUT_S):
             while not answered.is_set():
                 self._cluster.order(lambda core, now_ms: core.send_note([member], challenge, now_ms))
                 with trio.move_on_after(RETRY_S):
                     await answered.wait()
-        if link.closing or not answered.is_set():
+        if link.closing or not answer:
             raise NoLinkError
+        return answer
 
     async def _open_plain(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
         link = self._new_link(pool, node, client)
@@ -243,18 +217,10 @@ class LinkManager:
         finally:
             await stream.aclose()
 
-    def removed(self, link: PoolLink) -> None:
-        self.open.discard(link)
-        if not isinstance(link.socket, Stream):
-            self._plain.discard(link)
-            if link.was_ready and not link.pool.is_closed:
-                self._plain_until_ms.pop(link.node, None)
-        elif code := link.socket.close_code:
-            link.refusal = _REFUSALS.get(code)
-            if code == CloseCode.OVER_LIMIT:
-                link.origin.close("a buffer limit was exceeded at another node")
-        link.pool.forget(link)
-        link.report_loss()
+    def plain_removed(self, link: PoolLink) -> None:
+        self._plain.discard(link)
+        if link.was_ready and not link.pool.is_closed:
+            self._plain_until_ms.pop(link.node, None)
 
     @property
     def has_connections(self) -> bool:
@@ -291,47 +257,16 @@ class PoolCallbacks(NamedTuple):
     lost: Callable[[PoolLink], None]
 
 
-class LinkPool(NumberedLinks):
-    """A client's links, at most one to each node.
+class LinkPool(ReadyLinks):
+    """A client's links, at most one to each node."""
 
-    `links` are those that are ready. Given its `client`, `ready_for` opens native links by itself.
-    """
+    @property
+    def requests(self) -> InternalRequests:
+        return self._all.requests
 
-    def __init__(
-        self,
-        links: LinkManager,
-        login: Login,
-        listener: PoolCallbacks | None = None,
-        client: Client | None = None,
-    ) -> None:
-        self._all = links
-        self._client = client
-        self.requests = links.requests
-        self.login = login
-        self.listener = listener
-        self.links: dict[Address, PoolLink] = {}
-        self._attempts = ConnectAttempts()
-        self._was_refused = False
-        self.is_closed = False
-
-    def ready_for(self, slot: int) -> PoolLink | None:
-        node = self._all.topology.owner(slot)
-        return None if node is None else self.ready_to(node)
-
-    def ready_to(self, node: Address) -> PoolLink | None:
-        return self._ready_to(node, self._client)
-
-    def _ready_to(self, node: Address, client: Client | None) -> PoolLink | None:
-        link = self.links.get(node)
-        if link is not None and not link.closing:
-            return link
-        if client is None or self.is_closed or self._was_refused or self.login.tracking:
-            return None
-        if link is None and (link := self._all.open_native(self, node, client)) is not None:
-            self._listen_to(link)
-            self.links[node], link.was_ready = link, True
-            return link
-        return None  # the requests of a closing link must come back first
+    @cached_property
+    def _attempts(self) -> ConnectAttempts:
+        return ConnectAttempts()
 
     async def link_to(self, node: Address, client: Client) -> PoolLink:
         """Returns the link to a node, and opens it if necessary.
@@ -363,21 +298,3 @@ class LinkPool(NumberedLinks):
             self.links[node], link.was_ready = link, True
         else:  # opened as soon as the trunk was there
             link.close()
-
-    def _listen_to(self, link: PoolLink) -> None:
-        if self.listener is not None:
-            link.on_push = partial(self.listener.pushed, link)
-
-    def forget(self, link: PoolLink) -> None:
-        link.on_push = None
-        self._was_refused |= link.refusal is not None
-        if self.links.get(link.node) is link:
-            del self.links[link.node]
-        if self.listener is not None and link.was_ready:
-            self.listener.lost(link)
-
-    def close(self) -> None:
-        self.is_closed, self.listener = True, None
-        self.clear_cache()
-        for link in list(self.links.values()):
-            link.retire()

@@ -7,6 +7,8 @@ this node's names.
 from __future__ import annotations
 
 from node.base.errors import CommandError
+from node.config.config import Config
+from node.config.table import CLUSTER_PROXY_TRANSACTIONS
 from node.registry.registry import CommandTable
 from node.resp.encode import command
 
@@ -14,7 +16,7 @@ DISABLED = b" (disabled by rename-command)"
 
 
 class InternalRequests:
-    def __init__(self, table: CommandTable) -> None:
+    def __init__(self, table: CommandTable, config: Config) -> None:
         self._table = table
         self.greeting = self.encode(b"HELLO")  # every user may send it, and it changes nothing
         self.asking = self.encode(b"ASKING")
@@ -28,6 +30,11 @@ class InternalRequests:
         self.can_reserve = all(
             map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_MULTI", b"_RESERVE"))
         )
+        self._follow_transactions(config[CLUSTER_PROXY_TRANSACTIONS])
+        config.on_change(CLUSTER_PROXY_TRANSACTIONS, self._follow_transactions)
+
+    def _follow_transactions(self, is_on: bool) -> None:
+        self.may_span_slots = is_on and self.can_reserve
 
     def name(self, declared_name: bytes) -> bytes:
         """Returns a command's name after rename-command.

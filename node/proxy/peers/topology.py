@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import trio
 
 from gossip.core import Core
 from gossip.member import Member
-from gossip.slots import SLOT_COUNT, SlotSet
+from gossip.slots import SlotSet
 from node.base.faults import Faults
-from node.proxy.forwarding.routing import Owners
+from node.proxy.forwarding.native_links import SELF as SELF  # re-exported
+from node.proxy.forwarding.owners import Owners
 
 Address = tuple[str, int]
-SELF: Address = ("", 0)
 
 
 class Topology(Owners):
@@ -23,30 +25,18 @@ class Topology(Owners):
     def __init__(self, core: Core, faults: Faults) -> None:
         self._core = core
         self._faults = faults
-        self._addresses: list[Address | None] = []  # by number
-        self._ids: dict[Address | None, str] = {}
-        self._numbered_version = self._ids_version = self.version
         self.changed = trio.Event()
-        self.version += 1
 
     def note_change(self) -> None:
         self.version += 1
         self.changed.set()
         self.changed = trio.Event()
 
-    def owner(self, slot: int) -> Address | None:
-        """Returns the address of the slot's owner; None if it has no reachable owner."""
-        if self._numbered_version != self.version:
-            self._number_owners()
-        return self._addresses[self.number_of(slot)]
+    def list_owners(self) -> list[tuple[Address | None, Iterable[tuple[int, int]]]]:
+        return [(self._address_of(each), each.slots.ranges()) for each in self._core.state.slot_owners()]
 
-    def _number_owners(self) -> None:
-        self._numbered_version, self._addresses = self.version, [None]
-        self.assign(0, SLOT_COUNT - 1, 0)
-        for member in self._core.state.slot_owners():
-            for first, last in member.slots.ranges():
-                self.assign(first, last, len(self._addresses))
-            self._addresses.append(self._address_of(member))
+    def list_ids(self) -> dict[Address | None, str]:
+        return {self._address_of(each): each.node_id for each in self._core.state.members.values()}
 
     def _address_of(self, member: Member) -> Address | None:
         """The port that replicas use."""
@@ -91,13 +81,6 @@ class Topology(Owners):
         """Returns a node's address; None if it is unreachable."""
         member = self._core.state.members.get(node_id)
         return None if member is None else self._address_of(member)
-
-    def node_ids(self) -> dict[Address | None, str]:
-        """The ID of the node at each address."""
-        if self._ids_version != self.version:
-            members = self._core.state.members.values()
-            self._ids_version, self._ids = self.version, {self._address_of(m): m.node_id for m in members}
-        return self._ids
 
     def member_at(self, node: Address) -> Member | None:
         return next((m for m in self._core.state.members.values() if self._address_of(m) == node), None)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import NamedTuple
 
 from gossip.state import ClusterState
 from node.client.registry import Clients
 from node.config.config import Config
 from node.observe.info import Info
-from node.proxy.forwarding.routing import Routing
-from node.proxy.peers.pool import LinkManager, LinkPool
-from node.proxy.peers.requests import InternalRequests
+from node.proxy.peers.pool import LinkManager
 from node.proxy.peers.retries import RetryingSender
+from node.proxy.sessions.lifetime import PooledSession
 from node.proxy.sessions.lineages import Lineages
 from node.proxy.sessions.topology_watchers import TopologyWatchers
 from node.proxy.shared_info import InfoCache
@@ -44,10 +44,9 @@ class ServerDeps:
     bare_info: InfoCache = field(default_factory=InfoCache)  # for INFO without arguments
 
 
-class BaseSession(Routing):
+class BaseSession(PooledSession):
     """What transactions and tracking use of a `Session`."""
 
-    deps: SessionDeps
-    requests: InternalRequests
-    sender: RetryingSender
-    pool: LinkPool
+    @cached_property
+    def sender(self) -> RetryingSender:
+        return RetryingSender(self.deps.config, self.deps.links.topology, self.client)

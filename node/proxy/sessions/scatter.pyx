@@ -3,33 +3,40 @@
 
 *Apart*, the parts run independently, and each is repeated by itself.
 
-*Isolated*, with `cluster-proxy-transactions`, they run in two phases. First each owner in turn checks its part and reserves its slots
-(`node.dispatch.reservations`). All coordinators go by node ID, so they never wait in a circle. Then all
-owners run their parts at once. Since nothing runs before everything is reserved, no client sees half, and
+*Isolated*, with `cluster-proxy-transactions`, they run in two phases. First each owner checks its part and reserves its slots
+(reserving.pyx). Then all owners run their parts. Since nothing runs before everything is reserved, no client sees half, and
 after a refusal the whole may be repeated. The decision is not logged: if a node fails in the second phase,
 only some parts may run.
+
+Reads need only one phase: each owner answers as it reserves, and keeps its reservation until all have answered. So
+all answers were true at that moment. If anything fails or takes long, the read is repeated in two phases.
 """
 
 cimport cython
+from libc.stdint cimport int64_t
 
+from node.base.clock cimport now_ns
+from node.proxy.forwarding.routing cimport Routing, WrittenSlots
 from node.proxy.forwarding.splitting cimport Part, Pieces
+from node.proxy.sessions.reserving cimport Claim, Reserving, new_reserving
 
 from functools import partial
-from time import monotonic
 
 from node.proxy.peers.retries import UNKNOWN, SlotRequest, not_served
 from node.proxy.sessions.gathering import PartFailedError, checked
 from node.proxy.peers.refusals import aborted_by, outcome, refusal_in
 from node.proxy.forwarding.frames import TOO_LARGE
-from node.proxy.forwarding.rounds import send
 
 cdef enum:
     BYTES_PER_LEASE_MS = 5000  # a long transaction takes a while to reach the later owners
+    KEPT_LEASE_MS = 500  # if this node dies, writes wait for so long
+    NS_PER_MS = 1000000
 
 cdef bytes _IN_PART = (
     b"-UNCONFIRMED A node failed while this request ran on several shards. "
     b"Some parts may have been executed, and none was repeated.\r\n"
 )
+cdef bytes _KEPT_LEASE = b"%d" % KEPT_LEASE_MS
 cdef bytes _OTHERS_CHANGED = b" (but some of the keys were changed)\r\n"
 cdef bytes _FOREIGN_OWNER = (
     b"-CROSSSLOT A transaction across slots needs Shoal 0.9 or newer on their primaries, so nothing was done. "
@@ -44,16 +51,17 @@ cdef class Scatter:
     `command` and `transaction` are work for a `RoundRunner`. Their steps raise PartFailedError with the client's reply.
     """
 
-    cdef object _session, _requests, _retry_budget
+    cdef Routing _session
+    cdef object _requests, _retry_budget
     cdef Pieces _pieces
-    cdef bint _is_write, _is_untracked, _is_transaction, _has_run
+    cdef bint _is_write, _is_untracked, _is_transaction, _has_run, _has_watch, _needs_two_phases
     cdef public dict redirects  # the node of some slots
     cdef public bint asks  # one of them needs ASKING
     cdef public object on_done  # if set, the parts run apart and whole, and it gets each that has run
 
-    def __cinit__(self, session, Pieces pieces not None, bint is_write):
+    def __cinit__(self, Routing session not None, Pieces pieces not None, bint is_write):
         self._session, self._requests, self._pieces, self._is_write, self.redirects = session, session.requests, pieces, is_write, {}
-        self._is_untracked = session.skips_tracking
+        self._is_untracked = session.skips_tracking()
 
     def command(self):
         """Serves MGET, MSET, DEL, WATCH or the like."""
@@ -72,7 +80,7 @@ cdef class Scatter:
 
     def transaction(self, watch, bint has_one_slot):
         """Serves EXEC. `watch` is a `node.proxy.sessions.transactions.WatchedKeys`, or None."""
-        reply, self._is_transaction = None, True
+        reply, self._is_transaction, self._has_watch = None, True, watch is not None
         try:
             while reply is None:
                 if type(parts := self._divide()) is not list:
@@ -127,8 +135,11 @@ cdef class Scatter:
 
     cdef int _note_writes(self, list parts) except -1:
         """Records the slots for WAIT."""
-        for part in parts if self._is_write else ():
-            self._session.written.add_part(part)
+        cdef Part part
+        if not self._is_write:
+            return 0
+        for part in parts:
+            (<WrittenSlots> self._session._written_slots()).add_part(part)
             for slot in self.redirects.keys() & part.keys().values() if self.redirects else ():
                 self._session.note_write(slot, part.link)
         return 0
@@ -143,7 +154,7 @@ cdef class Scatter:
         cdef bytes prefix = self._prefix()
         cdef Part part
         self._note_writes(parts)
-        return [(part.link, part.encode(prefix), 2 if prefix else 1) for part in parts]
+        return [(part.link, part.encode(prefix, None, b""), 2 if prefix else 1) for part in parts]
 
     cdef list _take_answers(self, list parts, list answers):
         """Returns each part that has failed with its error, which is empty for a read whose link was lost."""
@@ -171,36 +182,44 @@ cdef class Scatter:
 
     async def _run_by_key(self, Part whole):
         """Runs a part key by key, because its keys are on both ends of a migration."""
+        cdef Part part
         for part in whole.by_key():
-            part.answer(*checked([await self._session.deliver(SlotRequest(part.slot, part.encode(b""), self._is_write))]), False)
+            reply = await self._session.deliver(SlotRequest(part.slot, part.encode(b"", None, b""), self._is_write))
+            part.answer(checked([reply])[0], False)
             self._has_run = True
 
     # As transactions
 
-    cdef bytes _queued(self, Part part):
-        return part.encode(self._prefix() + (self._requests.multi if self._is_transaction else self._requests.multi_beside_watch))
+    cdef bytes _opening(self):
+        """The requests that precede a part's own."""
+        return self._prefix() + (self._requests.multi if self._is_transaction else self._requests.multi_beside_watch)
 
     cdef int _reply_count(self, Part part) noexcept:
-        """For `_queued` and one more request."""
+        """For `_opening`, the part and one more request."""
         return part.request_count + (3 if self.asks or self._is_untracked else 2)
 
     def _run_in_slot(self, Part part, watch):
         """Runs a watched transaction as any server can. Returns its reply, or None if it is refused."""
         self._note_writes([part])
         watch.used.discard(part.link)
-        [replies] = yield [(part.link, self._queued(part) + self._requests.exec, self._reply_count(part))]
+        [replies] = yield [(part.link, part.encode(self._opening(), None, self._requests.exec), self._reply_count(part))]
         return UNKNOWN if replies is None else None if refusal_in(outcome(replies), part.slot) else outcome(replies)
 
     def _run_isolated(self, list parts):
         """Makes one attempt. Returns False if nothing has changed, and it may be repeated."""
-        cdef dict node_ids = self._session.deps.links.topology.node_ids()
         cdef Py_ssize_t at
         cdef Part part
-        parts.sort(key=lambda each: node_ids.get((<Part> each).link.node, ""))
+        cdef int64_t since_ns = now_ns()
+        cdef Reserving attempt
+        _sort_by_node(parts, self._session._owners.node_ids())
+        if self._may_read_at_once(parts):
+            attempt = self._reserving(parts, [self._requests.reserve, b"KEEP", _KEPT_LEASE], True)
+            yield attempt
+            return self._take_kept(attempt, since_ns)
         if not (yield from self._reserve(parts)):
             return False
         self._note_writes(parts)
-        answers = yield [(part.link, self._requests.exec, 1) for part in parts]
+        answers = yield _to_each(parts, self._requests.exec)
         for at in range(len(parts)):
             if _has_failed(answers[at]) and answers[at] != [TOO_LARGE]:
                 if self._is_write:
@@ -213,30 +232,61 @@ cdef class Scatter:
             (<Part> parts[at]).answer(_last(answers[at]), True)
         return True
 
+    cdef bint _may_read_at_once(self, list parts) except -1:
+        if self._is_write or self._has_watch or self._needs_two_phases:
+            return False
+        for part in parts:
+            if not (<Part> part).link.has_signals():
+                return False
+        return not self._session.reads_in_two_phases
+
+    cdef Reserving _reserving(self, list parts, list reserve, bint is_kept):
+        """A reservation ends the watch, so a watched part cannot be asked twice."""
+        cdef Reserving attempt = new_reserving(self._session, self._requests.discard, is_kept, self._has_watch)
+        cdef bytes opening = self._opening(), end = self._requests.exec if is_kept else b""
+        cdef Part part
+        for part in parts:
+            attempt.add(part, part.encode(opening, reserve, end), self._reply_count(part) + is_kept)
+        return attempt
+
+    cdef bint _take_kept(self, Reserving attempt, int64_t since_ns) except -1:
+        """Takes the answers to a read in one phase; False if it must be repeated."""
+        cdef Claim claim = attempt.failed
+        attempt.release()
+        self._needs_two_phases = True
+        if claim is not None and claim.replies is not None:
+            if _last(claim.replies) == TOO_LARGE:
+                raise PartFailedError(TOO_LARGE)
+            if not _has_failed(claim.replies):  # its owner is in the durable mode
+                self._session.reads_in_two_phases = True
+        if claim is not None or now_ns() - since_ns > KEPT_LEASE_MS // 2 * NS_PER_MS:
+            return False
+        for claim in attempt.claims:
+            claim.part.answer(_last(claim.replies), True)
+        return True
+
     def _reserve(self, list parts):
         """Reserves all parts, with at least half of each lease left, or none. Returns which."""
         cdef Part part
-        cdef Py_ssize_t at, lease_ms = self._session.sender.lease_ms() + self._pieces._text.size // BYTES_PER_LEASE_MS
-        cdef double since_s = monotonic()
+        cdef int64_t lease_ms = self._session.sender.lease_ms() + self._pieces._text.size // BYTES_PER_LEASE_MS, since_ns = now_ns()
         cdef list reserve = [self._requests.reserve, b"WRITE" if self._is_write else b"READ", b"%d" % lease_ms]
-        for at, part in enumerate(parts):
-            [replies] = yield [(part.link, self._queued(part) + part.encode_keys(reserve), self._reply_count(part))]
-            if replies is None or _last(replies)[0] != c"+":
-                return (yield from self._give_up(parts[:at + 1], part, replies))
-        while (<double> monotonic() - since_s) * 1000 > lease_ms // 2:
-            since_s = monotonic()
+        cdef Reserving attempt = self._reserving(parts, reserve, False)
+        yield attempt
+        if attempt.failed is not None:
+            return (yield from self._give_up(attempt, attempt.failed.part, attempt.failed.replies))
+        while now_ns() - since_ns > lease_ms // 2 * NS_PER_MS:
+            since_ns = now_ns()
             for part, replies in zip(parts, (yield [(part.link, part.encode_keys(reserve), 1) for part in parts])):
                 if _has_failed(replies):
-                    return (yield from self._give_up(parts, part, None))
+                    return (yield from self._give_up(attempt, part, None))
         for part in parts:
             if part.link.closing:
-                return (yield from self._give_up(parts, part, None))
+                return (yield from self._give_up(attempt, part, None))
         return True
 
-    def _give_up(self, list begun, Part failed, list replies):
+    def _give_up(self, Reserving attempt, Part failed, list replies):
         """Releases the reservations. `replies` without an error mean that a watched key has changed."""
-        for part in begun:
-            send(part.link, self._requests.discard, 1)
+        attempt.release()
         error = next(iter([reply for reply in replies or () if reply.startswith(b"-")]), b"")
         if error and not refusal_in(error):
             raise PartFailedError(error)
@@ -248,6 +298,15 @@ cdef class Scatter:
 def plan_split(session, pieces, is_write):
     """Returns the rounds that serve MGET, MSET, DEL or the like."""
     return Scatter.__new__(Scatter, session, pieces, is_write).command()
+
+
+cdef int _sort_by_node(list parts, dict node_ids) except -1:
+    parts.sort(key=lambda each: node_ids.get((<Part> each).link.node, ""))
+    return 0
+
+
+cdef list _to_each(list parts, bytes request):
+    return [((<Part> part).link, request, 1) for part in parts]
 
 
 cdef _foreign_link(list parts):

@@ -7,20 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from operator import attrgetter
 
 from node.base.errors import CommandError
-from node.client.client import Client
 from node.client.table import INTERNAL_ERROR
 from node.proxy.forwarding.link import Forwarded
 from node.proxy.forwarding.reply_order import Place
 from node.proxy.peers.login import Login
 from node.proxy.peers.pool import LinkPool, PoolLink
 from node.proxy.peers.refusals import Refusal, outcome, refusal_in
-from node.proxy.peers.retries import UNKNOWN, RetryingSender, SlotRequest
+from node.proxy.peers.retries import UNKNOWN, SlotRequest
 from node.proxy.sessions import errors, transactions
-from node.proxy.sessions.base import BaseSession, ServerDeps, SessionDeps
+from node.proxy.sessions.base import BaseSession
 from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError
 from node.proxy.sessions.pending_writes import PendingWrites
 from node.proxy.sessions.relay import Relays
@@ -44,54 +43,34 @@ _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its k
 
 class Session(BaseSession):
     written: PendingWrites
-    server: ServerDeps
     place: Place  # of the latest work
+    _is_draining = False
 
-    def __init__(self, client: Client, deps: SessionDeps) -> None:
-        self.requests = deps.links.requests
-        super().__init__(
-            client, deps.clients, deps.links.topology, PendingWrites(deps.lineages), self.requests
-        )
-        self.deps = deps
-        self.sender = RetryingSender(deps.config, deps.links.topology, client)
-        self._login: Login | None = None
-        self._pools: dict[Login, LinkPool] = {}  # without their passwords
-        self._returned: list[Forwarded] = []
-        self.relays = Relays(client, deps)
-        self.tracker: Tracker | None = None
-        self._is_draining = False
+    def new_written(self) -> PendingWrites:
+        written = PendingWrites(self.deps.lineages)
+        if self.client.is_connected:
+            self.closers.append(written.close)
+        else:  # its transaction goes on
+            written.close()
+        return written
 
-    def choose_pool(self) -> None:
-        """Links that watch or track keys outlast a SELECT, a new password and the like."""
-        login, self.is_stale = Login.of(self.client), False
-        if login == self._login:
-            return
-        has_state = login.tracking or self.watch is not None
-        if not (has_state and self._login is not None and self._login.is_like(login)):
-            self._close_pools()
-        self._login, key = login, login._replace(secret=None)
-        if key not in self._pools:
-            self._pools[key] = self._new_pool(login)
-        self.pool = self._pools[key]
-        for pool in self._pools.values():
-            pool.login = pool.login._replace(secret=login.secret)
-        if not self.client.is_connected:
-            self._close_pools()
+    @cached_property
+    def relays(self) -> Relays:
+        relays = Relays(self.client, self.deps)
+        self.closers.append(relays.close)
+        return relays
 
-    def _new_pool(self, login: Login) -> LinkPool:
-        if not login.tracking:
-            return LinkPool(self.deps.links, login, client=self.client)
+    @cached_property
+    def _returned(self) -> list[Forwarded]:
+        returned: list[Forwarded] = []
+        self.closers.append(returned.clear)
+        return returned
+
+    def tracking_pool(self, login: Login) -> LinkPool:
         if self.tracker is not None:
             return self.tracker.another_pool(login)
         self.tracker = Tracker(self, login, self.choose_pool)
         return self.tracker.pool
-
-    def _close_pools(self) -> None:
-        while self._pools:
-            self._pools.popitem()[1].close()
-        if self.tracker is not None:
-            self.tracker.close()
-            self.tracker = None
 
     def _pool(self) -> LinkPool:
         if self.is_stale:
@@ -100,22 +79,17 @@ class Session(BaseSession):
 
     def drain(self) -> None:
         """Takes no more requests, and closes the connection after the replies to those under way."""
-        self._is_draining = True
+        if not self._is_draining:
+            self._is_draining = True
+            self.closers.append(self._stop_sending)
         self.client.close_after_reply()
         if self.client.blocks_remotely:
-            self.sender.is_stopped = True
+            self._stop_sending()
             for link in self._pool().links.values():
                 link.hang_up()
 
-    def close(self) -> None:
-        super().close()
-        self.sender.is_stopped = self._is_draining
-        self.relays.close()
-        self.written.close()
-        self.watch = None
-        if not self.is_in_rounds:  # a transaction must not end halfway
-            self._close_pools()
-        self._returned.clear()
+    def _stop_sending(self) -> None:
+        self.sender.is_stopped = True
 
     def start(self, work: Work, place: Place) -> None:
         self.place = place
@@ -172,7 +146,8 @@ class Session(BaseSession):
             request.fill(reply)  # in its place, it counts toward the client's limits
             request.replies[:] = [OK]
         if is_last:
-            requests, self._returned = sorted(self._returned, key=attrgetter("number")), []
+            requests = sorted(self._returned, key=attrgetter("number"))
+            self._returned.clear()
             self.deps.start(partial(self._recover, requests))
 
     async def _recover(self, requests: list[Forwarded]) -> None:
@@ -229,15 +204,14 @@ class Session(BaseSession):
     # Requests that may involve several owners
 
     plan_split = staticmethod(plan_split)
-    spans_slots = transactions.spans_slots
     plan_watch = transactions.plan_watch
     plan_exec = transactions.plan_exec
 
-    def end_rounds(self, place: Place, reply: bytes) -> None:
-        self.is_in_rounds = False
+    def end_last_rounds(self, place: Place, reply: bytes) -> None:
+        """For a client that is closing."""
         self._answer(place, reply)
         if not self.client.is_connected:
-            self._close_pools()
+            self.close_pools()
 
 
 def _keys_of(cmd: Command, argv: list[bytes]) -> list[bytes]:

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from node.config import table as directives
 from node.proxy.forwarding.rounds import send
 from node.proxy.forwarding.splitting import Part, Pieces
 from node.proxy.peers.pool import PoolLink
@@ -42,15 +41,10 @@ class WatchedKeys:
             send(link, link.pool.requests.multi + link.pool.requests.exec, 2)
 
 
-def spans_slots(session: BaseSession) -> bool:
-    """Whether the client's transactions may span slots."""
-    return session.deps.config[directives.CLUSTER_PROXY_TRANSACTIONS] and session.requests.can_reserve
-
-
 def plan_watch(session: BaseSession, pieces: Pieces) -> Iterator[object]:
     """Returns the rounds that serve WATCH. Raises CommandError."""
     watch, keys = session.watch or WatchedKeys(), pieces.keys()
-    if not spans_slots(session) and len({*watch.links, *keys.values()}) > 1:
+    if not session.spans_slots() and len({*watch.links, *keys.values()}) > 1:
         raise across_slots([*watch.keys, *keys], needs_directive=True)
     scatter = Scatter(session, pieces, False)
     scatter.on_done = partial(_record, session, watch)
@@ -77,7 +71,7 @@ def plan_exec(session: BaseSession, pieces: Pieces, slot: int | None, is_write: 
     """
     watch, is_sharded = session.watch, session.client.db.only_slot < 0
     has_one_slot = watch is not None and slot is not None and len({slot, *watch.links} - {_NO_SLOT}) == 1
-    if not (has_one_slot or (is_sharded and spans_slots(session))):
+    if not (has_one_slot or (is_sharded and session.spans_slots())):
         raise across_slots([*(watch.keys if watch else ()), *pieces.keys()], needs_directive=is_sharded)
     scatter = Scatter(session, pieces, is_write)
     if watch is not None:

@@ -44,13 +44,13 @@ def in_order(cluster):
 @contextmanager
 def held_up(cluster, client, requests):
     """The last owner is paused, so the others keep their reservations. Afterwards EXEC's reply is next."""
-    _, second, last = (cluster.admins[number] for number in in_order(cluster))
-    before = calls(second, "_reserve")
+    first, second, last = (cluster.admins[number] for number in in_order(cluster))
+    before = {admin: calls(admin, "_reserve") for admin in (first, second)}
     last.ask("CLIENT", "PAUSE", 600_000, "WRITE")
     try:
         client.pipeline(*requests[:-1])
         client.post(requests[-1])
-        wait_until(lambda: calls(second, "_reserve") > before)
+        wait_until(lambda: all(calls(admin, "_reserve") > count for admin, count in before.items()))
         yield
     finally:
         last.ask("CLIENT", "UNPAUSE")

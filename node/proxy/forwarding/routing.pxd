@@ -1,0 +1,59 @@
+"""See routing.pyx."""
+
+from cpython.object cimport PyObject
+from libc.stdint cimport uint8_t, uint64_t
+
+from node.dispatch.call cimport Call
+from node.proxy.forwarding.link cimport Sent
+from node.proxy.forwarding.native_links cimport ReadyLinks
+from node.proxy.forwarding.owners cimport Owners
+from node.proxy.forwarding.reply_order cimport ReplyOrder
+from node.proxy.forwarding.splitting cimport Part, Pieces
+
+
+cdef enum:
+    BITMAP_BYTES = 2048  # a bit for each slot
+
+
+cdef class WrittenSlots:
+    cdef uint8_t[BITMAP_BYTES] _bits
+
+    cdef void add_part(self, Part part) noexcept
+
+    cdef inline void mark(self, int slot) noexcept nogil:
+        self._bits[slot >> 3] |= 1 << (slot & 7)
+
+
+cdef class Routing(ReplyOrder):
+    cdef Owners _owners
+    cdef bytes _multi, _exec, _untracked  # encoded
+    cdef uint64_t _version  # of the routes by which the awaited requests left
+    cdef public ReadyLinks pool
+    cdef readonly object requests
+    cdef WrittenSlots _written
+    cdef public bint is_stale
+    cdef readonly uint64_t tracked_requests  # whose replies the client may have cached
+    cdef public bint has_hung_up  # the event loop has seen the end of the client's input
+    cdef public object watch  # a `WatchedKeys` of node.proxy.sessions.transactions, until its links know that it has ended
+    cdef readonly bint is_in_rounds
+    cdef bint reads_in_two_phases  # see node.proxy.sessions.scatter
+
+    cdef PyObject* _written_slots(self) except NULL nogil
+    cdef bint skips_tracking(self) noexcept
+    cpdef bint spans_slots(self) except -1
+    cdef bint _is_subscribing(self) except -1 with gil
+    cdef bint _is_served(self, int slot) noexcept nogil
+    cdef int _admit_in_transaction(self, Call call) except -1 nogil
+    cdef int _end_watch(self) except -1 nogil
+    cdef int _route(self, Call call, int slot) except -1 nogil
+    cdef int _run_here(self, Call call, int slot) except -1 nogil
+    cdef int _drop_rest(self) except -1 nogil
+    cdef bint _must_wait(self) noexcept nogil
+    cdef bint _is_full(self) noexcept nogil
+    cdef PyObject* _link_for(self, int slot) except? NULL nogil
+    cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil
+    cdef int _coordinate(self, Call call) except -1 with gil
+    cdef divide(self, Pieces pieces, dict redirects)
+    cdef Sent* _take(self, Call call) noexcept nogil
+    cdef int _serve_in_session(self, Call call) except -1 with gil
+    cpdef exclusive_place(self, Call call)

@@ -1,0 +1,24 @@
+from collections.abc import Callable
+
+from node.client.client import Client
+from node.proxy.forwarding.routing import Routing
+from node.proxy.peers.pool import LinkPool
+from node.proxy.sessions.base import ServerDeps, SessionDeps
+from node.proxy.sessions.session import Session
+from node.proxy.sessions.tracking import Tracker
+
+class PooledSession(Routing):
+    deps: SessionDeps
+    server: ServerDeps
+    pool: LinkPool
+    closers: list[Callable[[], None]]
+    tracker: Tracker | None
+    def choose_pool(self) -> None: ...
+    def close_pools(self) -> None: ...
+
+class Sessions:
+    open: set[Session]
+    is_draining: bool
+    def __init__(self, session_type: type[Session], deps: SessionDeps) -> None: ...
+    def adopt(self, server: ServerDeps, client: Client) -> None: ...
+    def removed(self, client: Client) -> None: ...

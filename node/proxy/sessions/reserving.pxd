@@ -1,0 +1,42 @@
+"""See reserving.pyx."""
+
+from node.proxy.forwarding.reply_order cimport ReplyOrder
+from node.proxy.forwarding.rounds cimport Step
+from node.proxy.forwarding.splitting cimport Part
+
+
+cdef enum Progress:
+    UNASKED
+    ASKED
+    ANSWERED
+
+
+cdef class Reserving
+
+
+cdef class Claim:
+    cdef Reserving _attempt  # while it is asked
+    cdef Part part
+    cdef bytes _requests
+    cdef int _reply_count
+    cdef Progress _progress
+    cdef bint _may_wait
+    cdef list replies  # None if the link was lost
+
+    cdef int _ask(self, Reserving attempt) except -1
+    cdef int _release(self, Reserving attempt) except -1
+
+
+cdef class Reserving(Step):
+    cdef ReplyOrder _order
+    cdef bytes _discard
+    cdef bint _is_kept, _is_in_order
+    cdef list claims
+    cdef Claim failed  # the first that was refused or lost; or None
+
+    cdef int add(self, Part part, bytes requests, int reply_count) except -1
+    cdef int _advance(self) except -1
+    cdef int release(self) except -1
+
+
+cdef Reserving new_reserving(ReplyOrder order, bytes discard, bint is_kept, bint is_in_order)
