@@ -4,7 +4,8 @@
 from libc.stdint cimport INT32_MAX, INT32_MIN, int64_t
 
 from node.base.borrowed cimport list_len
-from node.base.clock cimport time_of_day, timespec
+from node.base.clock cimport timespec
+from node.base.unit_time cimport shown_time
 from node.dispatch.call cimport Call, server_handler
 
 from node.registry.spec import FAST, LOADING, NOSCRIPT, STALE, Route, Trait, compiled
@@ -50,7 +51,7 @@ cdef int select(Call call) except -1 nogil:
 
 
 cdef int time(Call call) except -1 nogil:
-    cdef timespec now = time_of_day()  # not the cached time of the turn
+    cdef timespec now = shown_time()
     call.reply(b"*2\r\n", 4)
     call.reply_integer_bulk(now.tv_sec)
     return call.reply_integer_bulk(now.tv_nsec // 1000)

@@ -22,6 +22,7 @@ from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport list_item, list_len, raise_pending
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, is_parallel, worker_count
 from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY, SNAPSHOTTING
+from node.base.unit_time cimport freeze_time, thaw_time
 from node.client.blocks cimport Block
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
@@ -593,11 +594,15 @@ cdef class Dispatcher(CallStack):
         """Begins a unit; returns what `leave_unit` needs."""
         cdef bint was_in_unit = client.in_unit
         client.in_unit = True
+        if not was_in_unit:
+            freeze_time()
         self.log.depth += 1
         return was_in_unit
 
     cdef int leave_unit(self, Client client, bint was_in_unit) except -1 nogil:
         client.in_unit = was_in_unit
+        if not was_in_unit:
+            thaw_time()
         if has_items(&self.effects.ready) and not was_in_unit:
             ensure_node_lock()
             self._clock.refresh()  # the unit may have outlasted the time to live of a key that it created

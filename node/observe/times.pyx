@@ -4,8 +4,9 @@
 from cpython.unicode cimport PyUnicode_DecodeASCII
 from libc.stdint cimport int64_t
 
-from node.base.clock cimport now_ns, time_of_day, timespec
+from node.base.clock cimport now_ns, timespec
 from node.base.platform cimport thread_usage
+from node.base.unit_time cimport shown_time
 from node.engine.core.numbers cimport write_integer
 
 
@@ -26,7 +27,7 @@ cdef enum:
 
 def clock_fields(double started_s) -> list[tuple[str, int]]:
     """Fields of INFO server. `started_s` is a monotonic time."""
-    cdef timespec now = time_of_day()
+    cdef timespec now = shown_time()
     cdef int64_t uptime_s = <int64_t> (now_ns() / 1e9 - started_s)
     return [
         ("server_time_usec", <int64_t> now.tv_sec * 1000000 + now.tv_nsec // 1000),

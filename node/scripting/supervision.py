@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.base.state import StateFlag
+from node.base.unit_time import thaw_time
 from node.client.client import Client
 from node.config.table import BUSY_REPLY_THRESHOLD
 from node.context import NodeContext
@@ -126,6 +127,7 @@ class ScriptSupervisor(ScriptCalls):
     def _serve_others(self, run: Run) -> None:
         if not run.is_slow:
             run.is_slow = True
+            thaw_time()  # as in Redis, or a script that waits for TIME to pass would never end
             self._server_state.set(StateFlag.BUSY, True)
             self._log.warning(
                 f"Slow script detected: still in execution after {run.duration_ms} milliseconds. You can try "

@@ -164,3 +164,11 @@ def test_a_cluster_shows_wall_time_after_a_step(set_clock, new_cluster):
     assert abs(now_s - pong_s()) < HOUR_S
     link = wait_until(lambda: client.call("CLUSTER", "LINKS"), "there is a link")[0]
     assert abs(now_s - link[link.index(b"create-time") + 1] // 1000) < HOUR_S
+
+
+def test_a_script_that_waits_for_the_time_ends_once_it_counts_as_slow(ready_node):
+    """Until then TIME stands still, as in Redis."""
+    node = ready_node("--busy-reply-threshold", "20")
+    script = "local begun = redis.call('TIME')[2] repeat until redis.call('TIME')[2] ~= begun return 1"
+    assert node.connect().call("EVAL", script, 0) == 1
+    node.wait_for_log("Slow script detected")

@@ -358,9 +358,8 @@ def test_a_client_that_has_ended_its_input_is_served_however_long_it_waits(ready
     node = ready_node(*threaded)
     slow, waiting = node.connect(), node.connect()
     script = """
-        local function now() local time = redis.call('TIME') return time[1] + time[2] / 1e6 end
-        local begun = now()
-        redis.log(3, 'begun') while now() < begun + 1 do end
+        local begun = os.clock()
+        redis.log(3, 'begun') while os.clock() < begun + 1 do end
         return redis.call('SET', KEYS[1], 0)
     """
     slow.send(pack(("EVALSHA", loaded(slow, script), 1, "held")))

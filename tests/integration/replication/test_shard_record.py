@@ -699,8 +699,7 @@ def test_a_primary_with_a_full_disk_hands_over(new_shard: NewShard) -> None:
 def test_a_long_script_makes_no_replica_late(new_shard: NewShard) -> None:
     shard = new_shard({"min-replicas-policy": "shrink", "min-replicas-acknowledge-timeout": 60_000})
     primary = shard.nodes[0]
-    script = """local function now() local time = redis.call('TIME') return time[1] + time[2] / 1e6 end
-        local start = now() repeat until now() > start + 1"""
+    script = "local start = os.clock() repeat until os.clock() > start + 1"
     changes = primary.log.count("in-sync nodes are now")
     with redis_client(primary) as client:
         client.pipeline(transaction=False).set("k", 1).eval(script, 0).execute()

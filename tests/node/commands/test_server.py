@@ -80,6 +80,48 @@ def test_time_is_the_time(client):
     assert before_us <= int(seconds) * 1_000_000 + int(micros) <= time.time_ns() // 1000
 
 
+TWO_LOOKS = """
+    local function look()
+        local time = redis.call('TIME')
+        return {time[1] * 1e6 + time[2], tonumber(redis.call('INFO', 'server'):match('time_usec:(%d+)'))}
+    end
+    local first = look()
+    for _ = 1, 10000 do end
+    return {first, look()}
+"""
+
+
+def _time_us(reply):
+    return int(reply[0]) * 1_000_000 + int(reply[1])
+
+
+@pytest.mark.parametrize("script", [("EVAL", TWO_LOOKS, 0), ("FCALL", "look", 0)], ids=["script", "function"])
+def test_time_stands_still_in_a_script_and_passes_around_it(client, script):
+    library = f"#!lua name=clock\nredis.register_function('look', function() {TWO_LOOKS} end)"
+    client.call("FUNCTION", "LOAD", library)
+    for _ in range(2):
+        before_us = _time_us(client.call("TIME"))
+        first, second = client.call(*script)
+        assert before_us < first[0] < _time_us(client.call("TIME"))
+        assert first == second == [first[0]] * 2
+
+
+def test_time_stands_still_in_a_transaction_and_its_scripts(client):
+    for request in (["MULTI"], ["TIME"], ["EVAL", TWO_LOOKS, 0], ["TIME"]):
+        client.call(*request)
+    queued_us = time.time_ns() // 1000
+    first, looks, last = client.call("EXEC")
+    assert first == last
+    assert looks == [[_time_us(first)] * 2] * 2
+    assert queued_us <= _time_us(first) < _time_us(client.call("TIME"))
+
+
+def test_time_passes_after_a_script_that_fails(client):
+    client.error("EVAL", "redis.call('TIME') error('no')", 0)
+    now_us = time.time_ns() // 1000
+    assert _time_us(client.call("TIME")) >= now_us
+
+
 @pytest.mark.parametrize("args", ["", "VERSION 5", "40 8", "version 6 1 1", "-5 999999"])
 def test_lolwut_draws_and_reports_the_version(client, args):
     text = client.call("LOLWUT", *args.split()).decode()
