@@ -1,18 +1,22 @@
 """Tells by OBJECT IDLETIME which copy of a key was used last.
 
-A start, a full sync and, on Shoal, a new eviction policy reset idle times. That only ever shortens them. So
-the shortest idle time decides if it is known to come from a later use.
+A start, a full sync and, on Shoal, a new eviction policy or track-idle-time reset idle times. That only ever
+shortens them. So the shortest idle time decides if it is known to come from a later use.
+
+Without that directive or an LRU policy, Shoal counts from the first OBJECT IDLETIME. Such times are not read.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ctl.execute.fleet import Fleet
+from ctl.execute.settings import readable_settings
 from ctl.snapshot import Address, parse_info, server_name
 
+TRACKING = "track-idle-time"
 RESOLUTION_S = 1
 # No server reports how long it has loaded, so these overestimate that.
 LOAD_MIN_S = 60
@@ -22,16 +26,21 @@ SAMPLED_KEYS = 100
 
 @dataclass(frozen=True, slots=True)
 class IdleClock:
-    """What a node's INFO says about its idle times."""
+    """What a node's INFO says about its idle times. `is_tracking` is Shoal's track-idle-time."""
 
     address: Address
     info: Mapping[str, str]
+    is_tracking: bool = False
 
     @classmethod
     async def of(cls, fleet: Fleet, address: Address) -> IdleClock:
         """Raises LinkError."""
         [reply] = await fleet.pipeline(address, [("INFO", "all")])
-        return cls(address, parse_info(reply.decode(errors="replace") if isinstance(reply, bytes) else ""))
+        clock = cls(address, parse_info(reply.decode(errors="replace") if isinstance(reply, bytes) else ""))
+        if clock._is_shoal and not clock.is_running:
+            settings = await readable_settings(fleet, address, TRACKING)
+            return replace(clock, is_tracking=settings == {TRACKING: "yes"})
+        return clock
 
     @property
     def _is_shoal(self) -> bool:
@@ -40,7 +49,9 @@ class IdleClock:
     @property
     def is_running(self) -> bool:
         policy = self.info.get("maxmemory_policy", "lfu")
-        return policy.endswith(("lru", "lrm")) if self._is_shoal else not policy.endswith("lfu")
+        if self._is_shoal and not self.is_tracking:
+            return policy.endswith(("lru", "lrm"))
+        return not policy.endswith("lfu")
 
     async def reset_by(self, fleet: Fleet, idle_s: int, db: int) -> str:
         """The event that may have reset this idle time; empty if there is none. Raises LinkError."""
@@ -50,7 +61,7 @@ class IdleClock:
         if has_loaded and idle_s + load_s >= int(info.get("uptime_in_seconds", "0")):
             return "its start"
         if self._is_shoal and info.keys() & {"cmdstat_config|set", "cmdstat_config|resetstat"}:
-            event = "a change of its policy"
+            event = f"a change of its policy or of {TRACKING}"
         elif has_loaded and info.get("second_repl_offset") != "-1":  # it has been a replica
             event = "a full sync"
         else:

@@ -320,6 +320,7 @@ class Services:
         config, log = self.config, self.log
         self.loading = LoadProgress(self.server_state)
         self.accesses = AccessRecorder(config, self.clock, self.policy.uses)
+        self.cron.every_second.append(self.accesses.warn_of_late_start)
         self.snapshots = Snapshots(self.context, functions=self.scripting.texts, usage=self.accesses.usage)
         self.template_hints = TemplateHints(self.server_state, self.is_importing)
         self.hints = Hints(self.template_hints, self.propagation)

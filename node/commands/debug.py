@@ -24,6 +24,7 @@ from node.dataset.database import Policy
 from node.dataset.digest import dataset_digest
 from node.dataset.value_digest import ABSENT, value_digest
 from node.dataset.value_types import encoding, type_name
+from node.engine.keyspace.use_clock import TIMES
 from node.formats.rdb.value import dump_payload
 from node.housekeeping.cron import Cron
 from node.memory.compression import Compression
@@ -47,6 +48,7 @@ _DENIED = (
 _RELOAD_OPTIONS = (b"MERGE", b"NOFLUSH", b"NOSAVE")
 _DUMP_FRAME_BYTES = 11  # type, version and checksum of a DUMP payload
 _COPIES_FOR_DUMP = 4  # the lookup, a buffer that doubles, and the payload
+_LRU_CLOCK_RANGE = 1 << 24  # of INFO's lru_clock
 _OFFSET_MS_MAX = 100 * 365 * 86_400_000  # Unix time in nanoseconds has to fit in 64 bits
 _BAD_OFFSET = b"ERR the clock can be ahead by 0 to %d milliseconds" % _OFFSET_MS_MAX
 
@@ -224,8 +226,8 @@ def _log(deps: DebugDeps, _client: Client, argv: list[bytes]) -> bytes:
 
 
 @SUBCOMMANDS.add(b"OBJECT", arity=3, help=("OBJECT <key>", "    Describe how a value is stored."))
-def _object(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
-    """A value's address, its encoding, and its size in a snapshot."""
+def _object(deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
+    """A value's address, its encoding, its size in a snapshot, and its last use if that is recorded."""
     if not client.db.can_copy(argv[2], samples=0, copies=_COPIES_FOR_DUMP):
         raise CommandError(NO_MEMORY_FOR_COMMAND)
     value = client.peek(argv[2])
@@ -233,6 +235,10 @@ def _object(_deps: DebugDeps, client: Client, argv: list[bytes]) -> bytes:
         raise CommandError(NO_SUCH_KEY)
     size = len(dump_payload(value)) - _DUMP_FRAME_BYTES
     text = f"Value at:{id(value):#x} refcount:1 encoding:{encoding(value).decode()} serializedlength:{size}"
+    db, now_ms = client.db, deps.clock.now_ms
+    if db.uses.observed == TIMES:
+        idle_s = db.uses.idle_ms(db.lru_of(argv[2], db.key_slot(argv[2])), now_ms) // 1000
+        text += f" lru:{(now_ms // 1000 - idle_s) % _LRU_CLOCK_RANGE} lru_seconds_idle:{idle_s}"
     return simple(f"{text} type:{type_name(value).decode()}".encode())
 
 

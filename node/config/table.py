@@ -253,6 +253,11 @@ MAXMEMORY_SAMPLES = integer("maxmemory-samples", 5, "Keys sampled for each evict
 MAXMEMORY_EVICTION_TENACITY = integer(
     "maxmemory-eviction-tenacity", 10, "How long an eviction may keep clients waiting.", high=100
 )
+TRACK_IDLE_TIME = yes_no(
+    "track-idle-time",
+    False,
+    "Record each key's last use for OBJECT IDLETIME, also without an LRU policy (Shoal's own).",
+)
 LFU_LOG_FACTOR = integer("lfu-log-factor", 10, "How slowly frequency counters grow.")
 LFU_DECAY_TIME = integer("lfu-decay-time", 1, "Minutes until a frequency counter drops by one.")
 ACTIVE_EXPIRE_EFFORT = integer(

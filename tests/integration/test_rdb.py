@@ -371,6 +371,15 @@ def test_uses_of_keys_survive_in_both_directions(shoal, start_redis, data: Path,
         assert_survived(again, key)
 
 
+def test_tracked_idle_times_survive_a_restart_under_the_default_policy(shoal, data: Path) -> None:
+    client = shoal(data, "--track-idle-time", "yes")
+    client.set("used", "v")
+    client.restore("unused", 0, client.dump("used"), idletime=50_000)
+    end(client)
+    client = shoal(data, "--track-idle-time", "yes")
+    assert client.object("idletime", "used") < 49_000 < client.object("idletime", "unused")
+
+
 def test_check_rdb_counts_by_type(shoal, check_rdb, data: Path) -> None:
     client = shoal(data)
     fill(client)

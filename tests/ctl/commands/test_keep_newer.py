@@ -55,6 +55,22 @@ def test_the_copy_used_last_survives_a_saved_plan(
     assert send(port if is_open else port + 1, "GET a") == last
 
 
+def test_idle_times_count_under_the_default_policy_only_if_they_are_tracked(ctl: Any, create: Create) -> None:
+    port = create(2, 0, "--node-option=track-idle-time=yes")
+    two_values(port, 0, DAY_S)
+    ctl(*FIX)
+    assert send(port, "GET a") == "other"
+
+    ctl("set-config", "track-idle-time", "no", "--yes")
+    half_move(port, port + 1, "COPY")
+    send(port, "OBJECT IDLETIME a")
+    send(port + 1, "ASKING", "OBJECT IDLETIME a")
+    write(port, "older", DAY_S)
+    write(port + 1, "newer", 0)
+    assert "does not record" in " ".join(ctl(*FIX, status=1).split())
+    assert send(port, "GET a") == "older"
+
+
 @pytest.mark.parametrize("why", ["does not record", "its start", "its policy"])
 def test_both_copies_stay_if_an_idle_time_may_have_been_reset(ctl: Any, create: Create, why: str) -> None:
     port = create(2, 0, LRU)

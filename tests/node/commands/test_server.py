@@ -155,6 +155,15 @@ class TestDebug:
         assert b"encoding:raw serializedlength:" in propagated
         assert debugged.error("DEBUG", "OBJECT", "missing") == "ERR no such key"
 
+    def test_object_shows_the_idle_time_only_if_it_is_recorded(self, debugged, advance):
+        debugged.call("SET", "k", "v")
+        assert b"lru" not in debugged.call("DEBUG", "OBJECT", "k")
+        debugged.call("CONFIG", "SET", "track-idle-time", "yes")
+        debugged.call("GET", "k")
+        used_s = debugged.node.clock.now_ms // 1000
+        advance(7000)
+        assert b" lru:%d lru_seconds_idle:7 " % (used_s % 2**24) in debugged.call("DEBUG", "OBJECT", "k")
+
     def test_active_expiry_can_be_switched(self, debugged, node, advance):
         debugged.call("SET", "k", "v", "PX", 10)
         advance(1000)

@@ -39,6 +39,66 @@ def test_an_idle_time_is_never_too_long(client, advance):
     assert client.call("OBJECT", "IDLETIME", "k") == 60
 
 
+@pytest.fixture
+def logged(client):
+    """The warnings and notices of the recorder."""
+    lines = []
+    client.node.config.warn = client.node.config.notice = lines.append
+    return lines
+
+
+def test_the_log_warns_once_of_idle_times_that_count_from_the_first_question(client, logged):
+    def a_second_passes():
+        for task in client.node.cron.every_second:
+            task()
+
+    client.call("SET", "k", "v")
+    a_second_passes()
+    assert not logged
+    for _ in range(2):
+        client.call("OBJECT", "IDLETIME", "k")
+        a_second_passes()
+    [warning] = logged
+    assert "track-idle-time yes" in warning
+
+
+def test_a_change_of_policy_does_not_swallow_that_warning(client, logged, under):
+    client.call("SET", "k", "v")
+    client.call("OBJECT", "IDLETIME", "k")
+    under("allkeys-lru")
+    [warning] = logged
+    assert "only from its first call" in warning
+
+
+@pytest.mark.parametrize("setting", [("track-idle-time", "yes"), ("maxmemory-policy", "allkeys-lru")])
+def test_the_log_says_when_a_setting_starts_the_idle_times(client, logged, setting):
+    client.call("CONFIG", "SET", *setting)
+    [notice] = logged
+    assert "count from now" in notice
+
+
+def test_tracked_idle_times_are_right_at_the_first_question_and_survive_a_policy(client, advance, under):
+    client.call("CONFIG", "SET", "track-idle-time", "yes")
+    client.call("MSET", "unused", "v", "read", "v")
+    client.call("RESTORE", "restored", 0, client.call("DUMP", "read"), "IDLETIME", 1000)
+    advance(50_000)
+    client.call("GET", "read")
+    advance(10_000)
+    for policy in ("noeviction", "allkeys-lru", "volatile-ttl"):
+        under(policy)
+        idle = [client.call("OBJECT", "IDLETIME", key) for key in ("unused", "read", "restored")]
+        assert idle == [60, 10, 1060]
+    under("allkeys-lfu")
+    assert client.error("OBJECT", "IDLETIME", "read").startswith(IS_LFU)
+
+
+def test_tracking_can_be_turned_off(client):
+    client.call("CONFIG", "SET", "track-idle-time", "yes")
+    client.call("CONFIG", "SET", "track-idle-time", "no")
+    client.call("SET", "k", "v")
+    assert not client.node.databases[0].lru_of(b"k", key_slot(b"k"))
+
+
 @pytest.mark.parametrize(
     "use",
     [
