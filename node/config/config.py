@@ -15,7 +15,15 @@ from node.base.folder import Folder
 from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, replace_file, rewritten
-from node.config.table import BY_NAME, CLUSTER_ENABLED, DIR, REPLICAOF, TABLE
+from node.config.table import (
+    BY_NAME,
+    CLUSTER_BUS_PORT_PROTECTED_MODE,
+    CLUSTER_ENABLED,
+    DIR,
+    REPLICAOF,
+    TABLE,
+    TLS_CLUSTER,
+)
 from node.engine.core.glob import glob_matches, shortened
 
 T = TypeVar("T")
@@ -43,6 +51,7 @@ class Config:
         self._hooks: dict[Directive[Any], list[Hook]] = {}
         self.answers: dict[tuple[object, ...], bytes] = {}  # CONFIG GET's cache; a change replaces it
         self.without_effect: dict[str, str] = {}  # such directives that are not at their default → warning
+        self.on_change_of((CLUSTER_BUS_PORT_PROTECTED_MODE, TLS_CLUSTER), self.check_bus_protection)
 
     def __getitem__(self, directive: Directive[T]) -> T:
         value: T = self._values[directive]
@@ -68,6 +77,14 @@ class Config:
         """Like `on_change` for a group: a CONFIG SET that changes several of them calls `hook` once."""
         for directive in directives:
             self._hooks.setdefault(directive, []).append(hook)
+
+    def check_bus_protection(self) -> None:
+        """Raises ConfigError if the cluster bus must be authenticated, and is not."""
+        if self[CLUSTER_ENABLED] and self[CLUSTER_BUS_PORT_PROTECTED_MODE] and not self[TLS_CLUSTER]:
+            raise ConfigError(
+                "cluster-bus-port-protected-mode needs tls-cluster yes, which authenticates the cluster bus. "
+                "If only trusted hosts can reach the bus port, set cluster-bus-port-protected-mode no"
+            )
 
     def resolve(self, path: str) -> str:
         """Resolve a directive's path relative to `dir`."""

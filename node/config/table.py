@@ -764,6 +764,11 @@ CLUSTER_NODE_TIMEOUT = integer(
     high=LONG_MAX,
 )
 CLUSTER_PORT = integer("cluster-port", 0, "Port of the bus; 0 is port + 10000.", high=65535, mutable=False)
+CLUSTER_BUS_PORT_PROTECTED_MODE = yes_no(
+    "cluster-bus-port-protected-mode",
+    False,
+    "Refuse to run the bus without tls-cluster, which authenticates it.",
+)
 CLUSTER_REQUIRE_FULL_COVERAGE = yes_no(
     "cluster-require-full-coverage", True, "Refuse commands unless all slots are served."
 )

@@ -42,6 +42,7 @@ import trio
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, concurrently
 from ctl.execute.local.baseline import record_start
+from ctl.execute.local.bus_protection import fit_bus_protection
 from ctl.execute.local.includes import record_included
 from ctl.execute.local.node_conf import ZONE, Directive, directory_of, render, shifted
 from ctl.execute.local.node_files import NODES_CONF, nodes_file, read_directives, remove_tree
@@ -508,6 +509,9 @@ def require_original(cluster: LocalCluster) -> None:
 def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
     """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
     require_original(cluster)
+    programs = {cluster.conf_path(node): server or cluster.server_of(node) for node in nodes}
+    for program in set(programs.values()) - {OWN_SERVER}:
+        fit_bus_protection((conf for conf in programs if programs[conf] == program), program)
     for node in nodes:
         if not node.is_sentinel:
             record_start(cluster.conf_path(node))

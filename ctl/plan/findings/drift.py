@@ -29,7 +29,7 @@ GRAVE = re.compile(
     |link-sendbuf-limit|databases) | maxmemory.* | requirepass | masterauth | primaryauth | masteruser
     | primaryuser | append(only|fsync) | min-replicas-.* | repl-backlog-size | repl-timeout | databases
     | proto-max-bulk-len | tls-(cluster|replication) | lazyfree-.* | notify-keyspace-events
-    | protected-mode | timeout | maxclients""",
+    | (cluster-bus-port-)?protected-mode | timeout | maxclients""",
     re.VERBOSE,
 )
 OLD_TERMS = (("slave", "replica"), ("master", "primary"))
