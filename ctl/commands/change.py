@@ -35,7 +35,7 @@ from ctl.execute.journal import at_work, unfinished
 from ctl.execute.only_copy import require_other_copies
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.estimate import costs_of
-from ctl.execute.slots.receivers import require_working_aof
+from ctl.execute.slots.receivers import require_working_aofs
 from ctl.execute.slots.targets import require_clear_targets
 from ctl.plan.capacity import may_evict, policy_risks, require_no_shortages
 from ctl.plan.change import Change, Move, Roster, Step
@@ -235,9 +235,7 @@ async def build(
     moves = [step for step in steps if isinstance(step, Move)]
     required = await required_replicas(fleet, snapshot)
     require_writable_targets(snapshot, moves, required)
-    for view in snapshot.views:
-        if any(move.target == view.myself.node_id for move in moves):
-            require_working_aof(str(view.address), view.info)
+    require_working_aofs(snapshot, moves)
     risks = (*write_risks(snapshot, steps, required), *risks, *voter_risks(snapshot, steps))
     risks += tuple(policy_risks(snapshot, moves))
     costs = await costs_of(fleet, snapshot, moves)

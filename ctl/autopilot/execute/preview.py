@@ -21,6 +21,7 @@ from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
 from ctl.execute.only_copy import require_other_copies
 from ctl.execute.slots.capacity import find_shortages
+from ctl.execute.slots.receivers import require_working_aofs
 from ctl.pin import Pin
 from ctl.plan.capacity import require_no_shortages
 from ctl.plan.change import Change
@@ -66,6 +67,7 @@ async def _require_movable(fleet: Fleet, nodes: ClusterSnapshot, change: Change)
 
     They cannot answer for slots that an earlier action has yet to give to their source.
     """
+    require_working_aofs(nodes, change.moves)
     owned = {member.node_id: member.line.slots for member in nodes.slot_owners if member.reachable}
     moves = [move for move in change.moves if move.source in owned and not move.slots - owned[move.source]]
     if moves:

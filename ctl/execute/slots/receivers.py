@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 import trio
 
@@ -12,6 +12,7 @@ from ctl.execute.context import ChangeContext
 from ctl.execute.journal import AUTOPILOT
 from ctl.execute.local.node_files import save_data
 from ctl.execute.settings import readable_settings
+from ctl.plan.change import Move
 from ctl.snapshot import ClusterSnapshot, NodeView
 from node.resp.client import ReplyError
 
@@ -21,6 +22,14 @@ def require_working_aof(name: str, info: Mapping[str, str]) -> None:
     if has_failing_aof(info):
         hint = "Repair its disk, and do not restart it before its AOF works again."
         raise CtlError(f"{name} cannot write its AOF, so moved keys would be in no file", hint)
+
+
+def require_working_aofs(snapshot: ClusterSnapshot, moves: Sequence[Move]) -> None:
+    """`require_working_aof` for the targets of planned moves."""
+    targets = {move.target for move in moves}
+    for view in snapshot.views:
+        if view.myself.node_id in targets:
+            require_working_aof(str(view.address), view.info)
 
 
 async def relies_on_snapshots(context: ChangeContext, node: NodeView) -> bool:

@@ -189,6 +189,21 @@ def test_a_receiver_that_cannot_append_stops_the_change(ctl: Any, create: Create
     ctl("resume")
 
 
+def test_the_autopilot_foresees_a_receiver_that_cannot_append(
+    ctl: Any, create: Create, tmp_path: Path
+) -> None:
+    port = create(2, 0, "--", "--appendonly", "yes", "--appendfsync", "no")
+    (shape := tmp_path / "shape.toml").write_text("shards = 1\nreplicas = 1\n")
+    assert "move" in ctl("autopilot", str(shape), "--dry-run")
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    for node, key in ((port, "b"), (port + 1, "a")):
+        wait_until(lambda node=node: not send(node, "INFO")["aof_rewrite_in_progress"])
+        resource.prlimit(send(node, "INFO")["process_id"], resource.RLIMIT_FSIZE, (200_000, limits[1]))
+        send(node, f"SET {key} {'x' * 300_000}")
+        wait_until(lambda node=node: send(node, "INFO")["aof_last_write_status"] == "err")
+    assert "cannot write its AOF" in ctl("autopilot", str(shape), "--dry-run", status=None)
+
+
 def test_a_lagging_replica_that_takes_over_is_noticed(ctl: Any, create: Create) -> None:
     port = create(4, 1, "--", "--save", "3600 1", "--repl-diskless-sync-delay", "0")
     send(port, *(f"SET {key} kept" for key in KEYS), "SAVE")
