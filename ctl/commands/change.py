@@ -252,7 +252,7 @@ async def build(
     if atomic:
         await require_clear_targets(fleet, snapshot, moves)
     risks = (*risks_of(snapshot, moves, atomic=atomic), *(f"{text}." for text in shortages), *risks)
-    return Change(verb, title, Roster.of(snapshot), steps, risks)
+    return Change(verb, title, Roster.of(snapshot), steps, risks, atomic=not options.get("no_atomic"))
 
 
 def _nothing(change: Change, *, as_json: bool) -> None:

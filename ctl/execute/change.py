@@ -178,6 +178,7 @@ def adds_replica(change: Change) -> bool:
 
 async def run_change(where: ChangeTarget, change: Change, on_event: OnChangeEvent) -> ChangeResult:
     """Runs `change`. Raises as `check_may_begin`, and CtlError if the lock is taken or a step fails."""
+    where = replace(where, atomic=where.atomic and change.atomic)
     async with locked_context(where, change, on_event) as context:
         snapshot = await context.look()
         check_may_begin(change, snapshot, unfinished(where.journals, snapshot))

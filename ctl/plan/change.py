@@ -280,13 +280,17 @@ class Roster:
 
 @dataclass(frozen=True)
 class Change:
-    """What `ctl cluster <verb>` is about to do. `risks` are sentences on possible harm and side effects."""
+    """What `ctl cluster <verb>` is about to do. `risks` are sentences on possible harm and side effects.
+
+    Without `atomic`, it was planned with --no-atomic.
+    """
 
     verb: str
     title: str
     roster: Roster
     steps: tuple[Step, ...]
     risks: tuple[str, ...] = ()
+    atomic: bool = True
 
     @property
     def moves(self) -> tuple[Move, ...]:

@@ -59,6 +59,8 @@ def to_json(change: Change) -> dict[str, Json]:
     }
     if change.roster.voters:
         document["voters"] = list(change.roster.voters)
+    if not change.atomic:
+        document["atomic"] = False
     return {**document, "checksum": _checksum(document)}
 
 
@@ -113,7 +115,8 @@ def change_of(document: object) -> Change:
         ]
         steps = _with_newcomers([parse_step(step) for step in document["steps"]])
         roster = Roster(tuple(seats), tuple(document.get("voters", ())))
-        return Change(document["verb"], document["title"], roster, steps, tuple(document["risks"]))
+        risks, atomic = tuple(document["risks"]), document.get("atomic", True)
+        return Change(document["verb"], document["title"], roster, steps, risks, atomic)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise damaged(repr(error)) from error
 

@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 from redis.cluster import RedisCluster
 
+from small_clusters import Create
 from waiting import PACE_S, wait_until
 
 ROOT = Path(__file__).parents[3]
@@ -113,6 +114,16 @@ def test_clients_do_not_notice_a_reshard_and_its_reversal(made: Any, way: tuple[
     assert max(slot_counts(made).values()) - min(slot_counts(made).values()) <= 120
     verify(made, 2000)
     quiet_check(made)
+
+
+@pytest.mark.extended
+def test_a_saved_plan_remembers_no_atomic(ctl: Any, create: Create, tmp_path: Path) -> None:
+    port = create(2, 0)
+    first, second = str(port), str(port + 1)
+    plan = str(tmp_path / "plan.json")
+    for source, target, way, atomic_slots in ((first, second, ["--no-atomic"], 0), (second, first, [], 1)):
+        ctl("reshard", "--from", source, "--to", target, "--slots", "1", *way, "--out", plan)
+        assert ctl.json("apply", plan, "--yes")["atomic_slots"] == atomic_slots
 
 
 def test_a_dry_run_shows_steps_keys_bytes_and_risks_and_changes_nothing(made: Any) -> None:
