@@ -7,6 +7,7 @@ from rich.text import Text
 
 from ctl.explain.plan.slot import Explanation
 from ctl.render.json_output import Json
+from ctl.render.terminal import verbatim
 from ctl.text import one_line
 
 MARKS = {"plain": ("·", "dim"), "good": ("✓", "green"), "bad": ("!", "bold red")}
@@ -15,11 +16,11 @@ MARKS = {"plain": ("·", "dim"), "good": ("✓", "green"), "bad": ("!", "bold re
 def print_explanation(console: Console, explanation: Explanation) -> None:
     for statement in explanation.statements:
         mark, style = MARKS[statement.tone]
-        console.print(
-            Text(f"{mark} ", style=style).append(one_line(statement.text), style="not bold not dim default")
-        )
+        text_of = verbatim if statement.quotes_key else Text
+        sentence = text_of(one_line(statement.text), "not bold not dim default")
+        console.print(Text(f"{mark} ", style=style).append(sentence))
         for line in statement.evidence:
-            console.print(Text(f"    {one_line(line)}", style="dim"))
+            console.print(text_of(f"    {one_line(line)}", "dim"))
 
 
 def document(explanation: Explanation) -> dict[str, Json]:

@@ -11,6 +11,7 @@ from ctl.hot_keys.plan import CostlyKey
 from ctl.render.cluster import print_fitting
 from ctl.render.formatting import memory
 from ctl.render.json_output import Json
+from ctl.render.terminal import verbatim
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import name_of
 
@@ -28,7 +29,7 @@ def print_costly_keys(console: Console, snapshot: ClusterSnapshot, keys: Sequenc
         name = node.name if node else key.node_id[:8]
         rows.append(
             [
-                Text(name_of(key.name)),
+                verbatim(name_of(key.name)),
                 Text("?" if key.slot is None else str(key.slot)),
                 Text(name),
                 Text(cpu),

@@ -16,7 +16,7 @@ from ctl.render.console import stderr
 from ctl.render.formatting import memory, plural
 from ctl.render.json_output import Json
 from ctl.render.progress import bar
-from ctl.render.terminal import warn
+from ctl.render.terminal import verbatim, warn
 from ctl.snapshot import Member
 from ctl.text import listed, name_of, one_line, span
 
@@ -105,13 +105,13 @@ def _key_row(member: Member, key: ScannedKey) -> list[Text]:
         str(member.slot_of(key.db, key.name)),
         member.name,
     )
-    return [Text(cell) for cell in cells]
+    return [verbatim(cell) for cell in cells]
 
 
 def _print_prefixes(console: Console, scan: MemoryScan) -> None:
     largest = scan.prefixes.largest(scan.most)
     groups: list[tuple[Text, Usage]] = [
-        (Text(prefix_label(prefix), style="" if prefix else "dim"), usage) for prefix, usage in largest
+        (verbatim(prefix_label(prefix), "" if prefix else "dim"), usage) for prefix, usage in largest
     ]
     rest = scan.total.without([usage for _, usage in largest])
     if rest.keys:

@@ -11,6 +11,7 @@ from ctl.plan.repairs import AssignSlots, BumpEpoch
 from ctl.plan.step_titles import step_title
 from ctl.render.formatting import memory
 from ctl.render.json_output import Json, ranges
+from ctl.render.terminal import verbatim
 from ctl.snapshot import ClusterSnapshot, owners
 from ctl.text import count, name_of, one_line
 
@@ -44,7 +45,7 @@ def _print_collision(console: Console, collision: DuplicateKey, snapshot: Cluste
     label = "the same" if collision.same else "not compared" if collision.lacks_room else "two values"
     name = name_of(collision.key)
     where = f"slot {collision.slot}" + (f", database {collision.db}," if collision.db else "")
-    console.print(Text(f"key {name} of {where} is on {len(collision.copies)} nodes, {label}:"))
+    console.print(verbatim(f"key {name} of {where} is on {len(collision.copies)} nodes, {label}:"))
     owned = {} if collision.same else owners(snapshot)
     for copy in collision.copies:
         member = snapshot.member(copy.node)

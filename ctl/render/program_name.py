@@ -27,12 +27,12 @@ Edit = tuple[int, int, str]
 
 def as_typed(text: str) -> str:
     """Hints are written with `ctl` and select no cluster. This adapts them to the user's command line."""
-    return _edited(text, edits(text))
+    return edited(text, edits(text))
 
 
 def for_this_cluster(text: str) -> str:
     """Only adds the user's --addr or --dir."""
-    return _edited(text, _selections(text))
+    return edited(text, _selections(text))
 
 
 def edits(text: str) -> list[Edit]:
@@ -64,7 +64,8 @@ def _option_for(verb: str) -> str:
     return f" --dir {shlex.quote(str(directory))}" if directory else ""
 
 
-def _edited(text: str, changes: list[Edit]) -> str:
+def edited(text: str, changes: list[Edit]) -> str:
+    """Applies some of the text's `edits`."""
     for start, end, new in reversed(changes):
         text = text[:start] + new + text[end:]
     return text

@@ -6,10 +6,18 @@ from collections.abc import Iterable
 
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
+from rich.style import Style
 from rich.text import Span, Text
 
-from ctl.render.program_name import as_typed, edits
+from ctl.render.program_name import as_typed, edited, edits
 from ctl.text import shown
+
+_VERBATIM = Style(meta={"verbatim": True})
+
+
+def verbatim(text: str, style: str = "") -> Text:
+    """Text with users' data, such as a key's name, which is never taken for a hint."""
+    return Text(text, style, spans=[Span(0, len(text), _VERBATIM)])
 
 
 class EscapingConsole(Console):
@@ -22,13 +30,14 @@ class EscapingConsole(Console):
 
 def _as_typed(text: Text) -> Text:
     """`as_typed` for text with styles, before it is wrapped."""
-    if not (changes := edits(text.plain)):
+    kept = [range(start, end) for start, end, style in text.spans if style is _VERBATIM]
+    if not (changes := [edit for edit in edits(text.plain) if not any(edit[0] in each for each in kept)]):
         return text
 
     def moved(offset: int) -> int:
         return offset + sum(len(new) - (end - start) for start, end, new in changes if end <= offset)
 
-    typed = text.blank_copy(as_typed(text.plain))
+    typed = text.blank_copy(edited(text.plain, changes))
     typed.spans = [Span(moved(start), moved(end), style) for start, end, style in text.spans]
     return typed
 

@@ -26,11 +26,12 @@ UNREAD = "unread"
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """A sentence, and the observations that support it."""
+    """A sentence, and the observations that support it. With `quotes_key` they hold no hints."""
 
     text: str
     evidence: tuple[str, ...] = ()
     tone: Tone = "plain"
+    quotes_key: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,10 +170,11 @@ def _hashing(key: bytes) -> list[Statement]:
         text, evidence = f"The key {shown(key)} has no hash tag, so all of it is hashed.", "it has no {"
     crc = crc16(hashed, 0)
     return [
-        Statement(text, (evidence,)),
+        Statement(text, (evidence,), quotes_key=True),
         Statement(
             f"It hashes to slot {key_slot(key)}.",
             (f"CRC16 of {shown(hashed)} is {crc}, modulo {SLOT_COUNT} that is {key_slot(key)}",),
+            quotes_key=True,
         ),
     ]
 

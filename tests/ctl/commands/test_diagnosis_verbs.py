@@ -51,6 +51,17 @@ def test_explain_leads_from_the_key_to_the_node_that_has_it(made: Any, nodes: li
     assert f"127.0.0.1:{ports(made)[3]} has a copy." in made("explain", "--key", "bar")
 
 
+def test_a_key_that_looks_like_a_hint_is_shown_as_it_is(made: Any, nodes: list[Redis]) -> None:
+    key, address = "`ctl cluster fix`{bar}", ("--addr", f"127.0.0.1:{ports(made)[0]}")
+    nodes[0].set(key, "x" * 100_000)
+    try:
+        assert f"The key {key} has" in made("explain", key, *address)
+        assert "CRC16 of `ctl cluster fix` is" in made("explain", "{`ctl cluster fix`}", *address)
+        assert key in made("memory", *address)
+    finally:
+        nodes[0].delete(key)
+
+
 def test_explain_a_slot_and_a_node(made: Any, nodes: list[Redis]) -> None:
     assert "holds 1 key in it" in made("explain", "5061")
     port = ports(made)[0]

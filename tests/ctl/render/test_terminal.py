@@ -9,7 +9,7 @@ import pytest
 from rich.text import Text
 
 from ctl.render.console import say
-from ctl.render.terminal import EscapingConsole
+from ctl.render.terminal import EscapingConsole, verbatim
 
 
 @pytest.mark.parametrize("name", ["shoal", "ctl"])
@@ -27,3 +27,10 @@ def test_data_and_other_words_are_left_alone(capsys: pytest.CaptureFixture[str])
         say("ctl cluster fix")
         say(others, err=True)
     assert capsys.readouterr() == ("ctl cluster fix\n", f"{others}\n")
+
+
+def test_a_hint_beside_verbatim_text_is_still_adapted() -> None:
+    output = io.StringIO()
+    with click.Context(click.Command("shoal"), info_name="shoal"):
+        EscapingConsole(file=output).print(verbatim("ctl cluster fix").append(": ctl cluster fix"))
+    assert output.getvalue() == "ctl cluster fix: shoal cluster fix\n"
