@@ -182,18 +182,24 @@ class ShardCounts:
     databases: dict[str, int] = field(default_factory=dict)
 
 
-def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardSource, ...]:
+def choose_sources(
+    snapshot: ClusterSnapshot, *, replicas: bool, other: Address | None = None
+) -> tuple[ShardSource, ...]:
     """Picks each shard's source: its primary, or with `replicas` its most advanced replica whose link is up.
 
-    Raises PlanError if slots are open or have no owner, or if a shard has no usable source.
+    Raises PlanError if slots are open or have no owner, or if a shard has no usable source. Its hints name
+    `other`, a node of the cluster if that is not the one that the command line selects.
     """
+    at = f" --addr {other}" if other else ""
     if snapshot.uncovered:
         raise PlanError(
             f"{slots_named(snapshot.uncovered, 'has')} no owner: a backup would lack their keys",
-            "`ctl cluster check` says more.",
+            f"`ctl cluster check{at}` says more.",
         )
     if (moving := opened(snapshot)) is not None:
-        raise PlanError(moving, "Wait for the move to end, or finish it with `ctl cluster resume` or `fix`.")
+        raise PlanError(
+            moving, f"Wait for the move to end, or finish it with `ctl cluster resume{at}` or `fix`."
+        )
     sources = []
     for primary in snapshot.primaries:
         if not primary.line.slots:
@@ -204,7 +210,7 @@ def choose_sources(snapshot: ClusterSnapshot, *, replicas: bool) -> tuple[ShardS
             if giver is None:
                 raise PlanError(
                     f"{primary.name} has no replica in sync with it",
-                    "Leave --from-replicas out. `ctl cluster check` says more.",
+                    f"Leave --from-replicas out. `ctl cluster check{at}` says more.",
                 )
         assert giver is not None
         if not giver.reachable:

@@ -187,7 +187,7 @@ def require_elected(source: ClusterSnapshot) -> None:
 
 
 def _cluster(node: Address, snapshot: ClusterSnapshot, *, closed: bool) -> DataSource:
-    sources = choose_sources(snapshot, replicas=False)
+    sources = choose_sources(snapshot, replicas=False, other=node)
     return DataSource(
         f"the cluster of {node} ({count(len(sources), 'primary')})",
         node,

@@ -247,7 +247,7 @@ class ClusterReader(ServerReader):
             if cursor.pending and trio.current_time() > deadline:
                 raise CtlError(
                     f"{slots_named(cursor.pending, 'is')} not served in the cluster of {self.nodes[0]}{why}",
-                    "`ctl cluster check` says more.",
+                    f"`ctl cluster check --addr {self.nodes[0]}` says more.",
                 )
             await trio.sleep(RETRY_S if cursor.pending else 0)
 

@@ -47,6 +47,12 @@ def stops_with_the_key(running: Import, target: Side) -> None:
     assert "only copy" in running.result(1)["error"]
 
 
+def test_the_hint_for_an_open_slot_names_the_source(source: Side, target: Side) -> None:
+    set_slot(source.owner("a"), SLOT, "MIGRATING", source.owner("b"))
+    with Import(source.address, target) as running:
+        assert f"`ctl cluster resume --addr {source.address}`" in running.result(1)["hint"]
+
+
 def test_an_abandoned_move_deletes_no_imported_key(source: Side, target: Side) -> None:
     owner, other = source.owner("a"), source.owner("b")
     with Import(source.address, target, "--live") as running:
