@@ -296,13 +296,14 @@ JSON.ARRAPPEND key:k [path] value...
 JSON.ARRINDEX key:k path value [range=(start:i [stop:i])]
 JSON.ARRINSERT key:k path index:i value...
 JSON.ARRLEN key:k [path]
-JSON.ARRPOP key:k [place=(path [index:i])]
+JSON.ARRPOP key:k [FORMAT format=<STRINGS | EXPAND1 | EXPAND>] [place=(path [index:i])]
 JSON.ARRTRIM key:k path start:i stop:i
 JSON.CLEAR key:k [path]
 JSON.DEBUG subcommand=<memory=(MEMORY key:k [path]) | HELP>
 JSON.DEL key:k [path]
 JSON.FORGET key:k [path]
-JSON.GET key:k [INDENT indent] [NEWLINE newline] [SPACE space] [path...]
+JSON.GET key:k [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format=<STRING | EXPAND1 | EXPAND>]
+    [path...]
 JSON.MERGE key:k path value
 JSON.MGET key:k... path
 JSON.MSET triplet=(key:k path value)...

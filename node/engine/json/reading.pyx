@@ -6,7 +6,7 @@ answer for its first match, or an error. Each command words its errors in its ow
 """
 
 from libc.stdint cimport int64_t
-from libc.string cimport strlen
+from libc.string cimport memcmp, strlen
 
 from node.engine.command cimport engine_handler
 from node.engine.core.index cimport Index, add_new, close_index, open_index
@@ -15,12 +15,12 @@ from node.engine.json.common cimport (
     refuse_long_reply, refuse_steps, reply_written, run, select,
 )
 from node.engine.json.comparing cimport are_equal
+from node.engine.json.formats cimport MARKED, TEXT, format_named, read_format, reply_item
 from node.engine.json.items cimport (
-    FAMILY, INTEGER, IS_ANY, IS_ARRAY, IS_BOOLEAN, IS_NULL, IS_NUMBER, IS_OBJECT, IS_STRING, TRUE_TAG, Children, Item, Span,
-    count_in, integer_in, item_at, item_bytes, kind_of, next_child, open_children, text_in,
+    IS_ANY, IS_ARRAY, IS_OBJECT, IS_STRING, Children, Item, Span, count_in, item_at, item_bytes, kind_of, next_child,
+    open_children, text_in,
 )
 from node.engine.json.members cimport open_children_at
-from node.engine.json.numbers cimport double_in
 from node.engine.json.paths cimport NONE, is_old_path
 from node.engine.json.piles cimport add
 from node.engine.json.writing cimport Layout, write_closing, write_item, write_name, write_opening, write_separator
@@ -85,9 +85,35 @@ cdef bint _write_paths(Request request, Job* job, const int* args, size_t count)
     return is_fine
 
 
+cdef int _reply_expanded(Request request, Job* job, const int* args, size_t count, int format) noexcept nogil:
+    """Replies with a list of matches for each path, of either kind. No path stands for the root."""
+    cdef size_t path, nth, start = request.out_bytes
+    request.reply_length(c"*", max(count, <size_t> 1))
+    for path in range(max(count, <size_t> 1)):
+        if not read_path(request, job, args[path] if count else <int> ROOT) or not select(request, job, NONE, True):
+            return 0
+        request.reply_length(c"*", job.match_count)
+        for nth in range(job.match_count):
+            reply_item(request, job, match_at(job, nth).item, format)
+            if request.error.size or _is_too_long(request, job, start):
+                return refuse_long_reply(request)
+    return 0
+
+
+cdef inline bint _is_too_long(Request request, const Job* job, size_t start) noexcept nogil:
+    return request.is_cut or (job.writer.bytes_max and request.out_bytes - start > job.writer.bytes_max)
+
+
+cdef bint _is_format_option(Request request, int arg) noexcept nogil:
+    """`format` is also an old path. It is the option in capitals, or before the name of a format."""
+    return arg + 1 < request.argc and request.arg_is(arg, b"format") and (
+        memcmp(request.argv[arg], b"FORMAT", 6) == 0 or format_named(request, arg + 1, b"string")
+    )
+
+
 cdef int _get(Request request, Job* job) noexcept nogil:
     cdef Layout layout = Layout(Span(b"", 0), Span(b"", 0), Span(b"", 0))
-    cdef int arg = 2, found
+    cdef int arg = 2, format = TEXT, found
     cdef Span* option
     while arg < request.argc:  # `made` collects the arguments that are paths
         option = NULL
@@ -99,6 +125,10 @@ cdef int _get(Request request, Job* job) noexcept nogil:
             option = &layout.newline
         elif request.arg_is(arg, b"space"):
             option = &layout.space
+        elif _is_format_option(request, arg):
+            arg += 1
+            if not (format := read_format(request, arg, b"string")):
+                return 0
         elif not request.arg_is(arg, b"noescape"):  # old clients ask for what is now always so
             add(&job.made, &arg, sizeof(int))
         arg += 1 + (option != NULL)
@@ -109,6 +139,8 @@ cdef int _get(Request request, Job* job) noexcept nogil:
     found = find_document(request, job, 1, True)
     if found != FOUND:
         return 0 if found == FAILED else request.reply_null()
+    if format != TEXT:
+        return _reply_expanded(request, job, <int*> job.made.start, job.made.size // sizeof(int), format)
     if job.made.size > sizeof(int):
         return _write_paths(request, job, <int*> job.made.start, job.made.size // sizeof(int)) and reply_written(request, job)
     if not read_path(request, job, (<int*> job.made.start)[0] if job.made.size else <int> ROOT):
@@ -154,7 +186,7 @@ cdef int _answer_matches(
             refuse(request, job, wrong_type if job.path.is_old else <const char*> NULL, kind_name(item))
         if job.steps_left < 0:
             return refuse_steps(request)
-        if request.is_cut or (job.writer.bytes_max and request.out_bytes - start > job.writer.bytes_max):
+        if _is_too_long(request, job, start):
             return refuse_long_reply(request)
     return 0
 
@@ -200,25 +232,7 @@ cdef int _reply_bytes(Request request, Job* _job, Item item) noexcept nogil:
 
 
 cdef int _reply_value(Request request, Job* job, Item item) noexcept nogil:
-    cdef int kind = kind_of(item)
-    cdef Children children
-    cdef Item name, child
-    if kind == IS_NULL:
-        return request.reply_null()
-    if kind == IS_BOOLEAN:
-        return request.reply(b"+true\r\n", 7) if item.tag == TRUE_TAG else request.reply(b"+false\r\n", 8)
-    if kind & IS_NUMBER:
-        return request.reply_integer(integer_in(item)) if item.tag & FAMILY == INTEGER else request.reply_double(double_in(item))
-    if kind == IS_STRING:
-        return request.reply_bulk(text_in(item).start, text_in(item).size)
-    request.reply_length(c"*", 1 + (count_in(item) << (kind == IS_OBJECT)))
-    request.reply(<const char*> b"+{\r\n" if kind == IS_OBJECT else <const char*> b"+[\r\n", 4)
-    open_children(&children, item)
-    while next_child(&children, &name, &child):
-        if kind == IS_OBJECT:
-            _reply_value(request, job, name)
-        _reply_value(request, job, child)
-    return 0
+    return reply_item(request, job, item, MARKED)
 
 
 cdef int _reply_position(Request request, Job* job, Item array) noexcept nogil:

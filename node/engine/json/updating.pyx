@@ -9,23 +9,26 @@ from libc.math cimport isfinite, pow
 from libc.stdint cimport int64_t
 
 from node.engine.command cimport engine_handler
+from node.engine.core.numbers cimport parse_integer
 from node.engine.json.common cimport (
     ROOT, Change, Job, add_values, apply_changes, find_document, fits_depth, last_arg_or_root, match_at, order_changes, put_made,
     read_argument, read_integer, read_path, refuse, refuse_missing_key, reply_written, run, select,
 )
 from node.engine.json.containers cimport Splice, bytes_below
+from node.engine.json.formats cimport TEXT, read_format, reply_item
 from node.engine.json.items cimport (
     CHILDREN_MAX, FALSE_TAG, FAMILY, INTEGER, IS_ARRAY, IS_BOOLEAN, IS_NUMBER, IS_STRING, NULL_TAG, STRING_BYTES_MAX, TRUE_TAG,
     Item, Span, count_in, integer_in, item_at, kind_of, text_in,
 )
 from node.engine.json.members cimport child_at
 from node.engine.json.numbers cimport add_double, add_integer, double_in
-from node.engine.json.paths cimport NONE
+from node.engine.json.paths cimport NONE, is_old_path
 from node.engine.json.piles cimport add
 from node.engine.json.strings cimport begin_string, end_string
 from node.engine.json.value cimport Route, splice_on
 from node.engine.json.writing cimport write_closing, write_item, write_opening, write_separator
 from node.engine.request cimport FOUND, MISSING, Request
+from node.engine.rewriting cimport rewrite_args
 
 from node.engine.json.declaring import GROWS, declare
 from node.registry.spec import WRITE
@@ -333,8 +336,7 @@ cdef void _remove(Job* job, Route route, size_t position, size_t count) noexcept
 cdef bint _plan_pop(Request request, Job* job, Item array, int _depth) noexcept nogil:
     if not count_in(array):
         return request.reply_null()
-    write_item(&job.writer, child_at(array, _nearest(job.first, array)))
-    reply_written(request, job)
+    reply_item(request, job, child_at(array, _nearest(job.first, array)), <int> job.second)
     return True
 
 
@@ -343,12 +345,27 @@ cdef void _pop(Job* job, Item array, Route route) noexcept nogil:
 
 
 cdef int _arrpop(Request request, Job* job) noexcept nogil:
-    job.first = -1
-    if request.argc > 4:
-        return request.reply_syntax_error()
-    return (request.argc < 4 or read_integer(request, 3, &job.first)) and _update(
-        request, job, last_arg_or_root(request, 2), IS_ARRAY, _plan_pop, _pop, b"json.arrpop", NO_ARRAY
+    """`job.first` is the index, and `job.second` the format. Before an index, `format` is an old path."""
+    cdef int64_t index
+    cdef bint has_format = (
+        request.argc > 3 and request.arg_is(2, b"format") and not parse_integer(request.argv[3], request.sizes[3], &index)
     )
+    cdef int path = 4 if has_format else 2
+    job.first, job.second = -1, read_format(request, 3, b"strings") if has_format else <int> TEXT
+    if not job.second:
+        return 0
+    if has_format and (request.argc == path or is_old_path(request.argv[path], request.sizes[path])):
+        return request.reply_error(b"ERR FORMAT needs a path that starts with $")
+    if request.argc > path + 2:
+        return request.reply_syntax_error()
+    if request.argc == path + 2 and not read_integer(request, path + 1, &job.first):
+        return 0
+    _update(request, job, last_arg_or_root(request, path), IS_ARRAY, _plan_pop, _pop, b"json.arrpop", NO_ARRAY)
+    if has_format and request.change_count:  # a replica may not know the option, and applies commands in RESP2
+        request.rewrite(request.argc - 2)
+        rewrite_args(request, 0, 2)
+        rewrite_args(request, path, request.argc)
+    return 0
 
 
 cdef size_t _kept_count(const Job* job, Item array) noexcept nogil:
