@@ -201,7 +201,7 @@ FT.DROP index [KEEPDOCS]
 FT.DROPINDEX index [DD]
 FT.EXPLAIN index query [DIALECT dialect:i]
 FT.EXPLAINCLI index query [DIALECT dialect:i]
-FT.HYBRID index SEARCH query VSIM field vector [argument...]
+FT.HYBRID index [count:i] SEARCH query VSIM field vector [argument...]
 FT.INFO index [shards=<ALLSHARDS | SOMESHARDS>]
 FT.PROFILE index kind=<SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query
 FT.SEARCH index query [argument...]

@@ -68,6 +68,20 @@ def test_spellcheck(client: Any, arguments: list[Any], expected: dict[bytes, Any
     assert {word: found for _, word, found in client.call("FT.SPELLCHECK", "i", *arguments)} == expected
 
 
+def test_spellcheck_suggests_words_of_the_field(client: Any) -> None:
+    client.call("FT.CREATE", "two", "PREFIX", 1, "two:", "SCHEMA", "x", "TEXT", "y", "TEXT")
+    client.call("HSET", "two:1", "x", "name1", "y", "body")
+    client.call("HSET", "two:2", "x", "name2", "y", "name3")
+    expected = {
+        "@y:name": [b"name3"], "@x:(name body)": [b"name1", b"name2"], "@x:bod": [],
+        "@x|y:name": [b"name1", b"name2", b"name3"], "@y:name @x:name": [b"name1", b"name2", b"name3"],
+    }  # fmt: skip
+    for query, words in expected.items():
+        [(_, _, found)] = client.call("FT.SPELLCHECK", "two", query, "DIALECT", 2)
+        assert found == [[b"0.5", word] for word in words], query
+    client.call("FT.DROPINDEX", "two", "DD")
+
+
 @pytest.mark.parametrize(
     ("command", "error"),
     [

@@ -76,11 +76,15 @@ class PipelineQuery:
 
 
 class RowTotals:
-    """Counts the groups of the last GROUPBY, or else the documents: all, and those that reached a LIMIT."""
+    """Counts the groups of the last GROUPBY, or else the documents: all, and those that reached a LIMIT.
+
+    `filtered` counts those that a FILTER has dropped during `run`.
+    """
 
     def __init__(self, found: int) -> None:
         self.found = found
         self.passed: int | None = None
+        self.filtered = 0
 
     def count(self, section: Section, rows: int, results: list[RowBatch]) -> None:
         if section.bounds is None:
@@ -90,7 +94,9 @@ class RowTotals:
 
     def run(self, sections: list[Section], tables: list[RowBatch], budget: Budget) -> Steps[list[RowBatch]]:
         for section in sections:
+            given = sum(table.rows for table in tables)
             collector, rows = yield from section.run(drained(tables), budget)
+            self.filtered = 0 if section.bounds is None else self.filtered + given - rows
             tables = yield from collector.finish()
             self.count(section, rows, tables)
         return tables

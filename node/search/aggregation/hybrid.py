@@ -103,6 +103,8 @@ class HybridQuery(PipelineQuery):
         self._filter, self._policy = b"*", _Clause(b"FILTER", [])
         self._sorts = True
         args = Arguments(argv, 2)
+        if parse_integer(argv[2]) is not None and args.integer(b"FT.HYBRID") != 2:
+            raise CommandError(b"FT.HYBRID supports only two subqueries")
         text = self._take_text_query(args)
         field, vector = _expect(args, b"VSIM").removeprefix(b"@"), args.text(b"VSIM")
         self._take_vector_options(args)
@@ -237,7 +239,7 @@ class HybridQuery(PipelineQuery):
         head = [
             encoder_for(client).map_head(4),
             bulk(b"total_results"),
-            integer(totals.found),
+            integer(totals.found - totals.filtered),
             bulk(b"results"),
         ]
         tail = [

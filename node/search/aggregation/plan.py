@@ -111,9 +111,6 @@ class PipelineRequest:
                 self.largest_limit = max(self.largest_limit, end - start)
                 self._limit_at = len(self.steps)
                 self.steps.append(lambda plan: plan.limit(start, end))
-            case b"FORMAT":
-                if args.text(keyword).upper() != b"STRING":
-                    raise CommandError(b"Only FORMAT STRING is supported")
             case _:
                 return False
         _at_most(STEPS_MAX, len(self.steps), b"steps")

@@ -170,13 +170,19 @@ class Index:
         return used
 
     def similar_terms(
-        self, word: bytes, distance: int, scope: KeyScope, budget: Budget
+        self,
+        word: bytes,
+        distance: int,
+        scope: KeyScope,
+        budget: Budget,
+        fields: frozenset[bytes] | None = None,
     ) -> Steps[dict[bytes, int]]:
-        """The words within an edit distance, each with the number of documents that have it."""
+        """The words within an edit distance, each with the number of documents that have it in the fields."""
         yield from self.scanned()
         view, counts = self._view(scope), {}
+        weights = None if fields is None else self.weights(fields, ALL_FIELDS)
         for term in (yield from similar_terms(self.words, word, distance, budget)) if distance else [word]:
-            if count := (yield from count_in_scope(view, Term(self.words, view, term, None))):
+            if count := (yield from count_in_scope(view, Term(self.words, view, term, weights))):
                 counts[term] = count
         return counts
 

@@ -71,6 +71,9 @@ class QueryOptions:
                 self.in_keys = args.counted(keyword)
             case b"TIMEOUT":
                 self.timeout_ms = args.integer(keyword)
+            case b"FORMAT":
+                if args.text(keyword).upper() != b"STRING":
+                    raise CommandError(b"Only FORMAT STRING is supported")
             case b"SOMESHARDS" | b"ALLSHARDS":
                 self.allows_partial = keyword == b"SOMESHARDS"
             case b"CONSISTENT" | b"INCONSISTENT":

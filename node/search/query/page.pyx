@@ -89,15 +89,14 @@ cdef class Page:
         cdef size_t size = 0
         if returned is None:
             returned, lists = [(name, name) for name in <dict?> selection.distances], selection.contents(docs)
-            if self._sort_name is not None and schema.is_json and self._sort_name in schema.by_name:
-                returned.append((self._sort_name, self._sort_name))
+            field = schema.by_name.get(self._sort_name)
+            if field is not None and (schema.is_json or field.identifier != field.name):
+                returned.append((field.name, field.name))
         else:
             lists = [[] for _ in docs]
         if (payload := schema.payload_field) is not None:
             for pairs in lists:
-                if payload in (names := pairs[::2]):
-                    at = 2 * names.index(payload)
-                    del pairs[at:at + 2]
+                _drop_field(pairs, payload)
         for name, label in reversed(returned):
             texts = _texts(selection, docs, name)
             size += strings_bytes(texts)
@@ -105,6 +104,8 @@ cdef class Page:
                 self._budget.check(size)
             for pairs, text in zip(lists, texts):
                 if text is not None:
+                    if self._returned is None:  # a hash may have a field of this name
+                        _drop_field(pairs, label)
                     pairs[:0] = label, text
         if self._highlighter is None:
             return lists
@@ -170,6 +171,15 @@ cdef class Page:
             for text in pairs:
                 append_string(out, text)
         return _append(out, b"+values\r\n*0\r\n", as_map)
+
+
+cdef int _drop_field(list pairs, bytes name) except -1:
+    cdef Py_ssize_t at
+    for at in range(0, len(pairs), 2):
+        if pairs[at] == name:
+            del pairs[at:at + 2]
+            break
+    return 0
 
 
 cdef list _texts(selection, list docs, bytes name):

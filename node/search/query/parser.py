@@ -90,6 +90,7 @@ _QUOTED = _compile(rb""" "IN_DOUBLE" | 'IN_SINGLE' """)
 _TAG_PARAMETER = _compile(rb"(?<![^\s*]) (\$LETTER++) (?![^\s*])")
 _ESCAPE_OR_HYPHEN = _compile(rb"\\. | (?<=\S)-\d?")
 _ESCAPE = _compile(rb"\\.")
+_ESCAPE_IN_QUOTES = _compile(rb"\\([\s!-/:-@\[-`{-~])")  # elsewhere a backslash stands for itself
 _OPERAND = _compile(rb"\s*+([-+]?\$?[\w.]++(?:(?<=[eE])[-+]\d+)?)")
 _ATTRIBUTE = _compile(rb"\s*+ (?: \$(\w++) \s*+:\s*+ ([^\s;}]++) \s*+ (?:;|(?=\})) | \} )")
 _NEAR = _compile(rb"\s*+@?(LETTER{1,128}|.?)")
@@ -401,9 +402,9 @@ class _Parser:
             if word:
                 values.append(folded(word))
             elif quoted or other:
-                if quoted and not _QUOTED.fullmatch(quoted):
-                    self.options.differs_from_earlier_releases = True
                 text, is_pattern = _quoted_tag(quoted) if quoted else self._tag(other, at)
+                if quoted and not (_QUOTED.fullmatch(quoted) and text == unescaped(quoted[1:-1])):
+                    self.options.differs_from_earlier_releases = True
                 values.append(pattern_of(folded(text), b"*") if is_pattern else folded(text.strip()))
             else:
                 values.append(pattern_of(folded(self._wildcards(wildcards)), b"*?"))
@@ -489,7 +490,7 @@ class _Parser:
 
 def _quoted_tag(text: bytes) -> tuple[bytes, bool]:
     """Like `_Parser._tag`, for strings in quotes, which a star may precede and follow."""
-    value = b" ".join([unescaped(each[1:-1]) for each in _QUOTED.findall(text)])
+    value = b" ".join([_ESCAPE_IN_QUOTES.sub(rb"\1", each[1:-1]) for each in _QUOTED.findall(text)])
     start, end = text[0] == _STAR, text[-1] == _STAR
     return (b"*" * start + escaped(value) + b"*" * end, True) if start or end else (value, False)
 

@@ -11,7 +11,7 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
-from node.fanout.query import KeyScope
+from node.fanout.query import KeyScope, OldNodeError
 from node.resp.encode import array, bulk, simple
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES, Budget
@@ -71,7 +71,8 @@ class TagValuesQuery(_TermsQuery):
 class SpellCheckQuery(_TermsQuery):
     """An FT.SPELLCHECK request.
 
-    A part is the number of documents, and for each word the similar terms with their documents.
+    A part is the number of documents, and for each word the similar terms with their documents. Then
+    follow, for each word that is limited to fields, those of its terms that occur in them.
     """
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
@@ -92,30 +93,46 @@ class SpellCheckQuery(_TermsQuery):
                 self._dictionaries[use][name] = search.dictionaries[name]
             elif keyword not in (b"DIALECT", b"PARAMS", b"TIMEOUT") or not self._options.take(keyword, args):
                 raise args.unknown()
-        self._words = list(dict.fromkeys(_words(parse_query(argv[2], self._index.schema, self._options))))
+        self._words: dict[bytes, frozenset[bytes] | None] = {}  # with their fields; None: all
+        for word in _words(parse_query(argv[2], self._index.schema, self._options)):
+            earlier = self._words.get(word.text, frozenset())
+            self._words[word.text] = None if earlier is None or word.fields is None else earlier | word.fields
 
     def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         yield from self._index.scanned()
         documents = yield from self._index.count(scope)
-        similar = []
-        for word in self._words:
+        similar, in_fields = [], []
+        for word, fields in self._words.items():
             # Only the first selection reports its keys.
             same = KeyScope(scope.slots, scope.excluded)
             terms = yield from self._index.similar_terms(word, 0, same, self._budget)
             terms = terms or (yield from self._index.similar_terms(word, self._distance, same, self._budget))
             similar.append(list(terms.items()))
+            if fields is not None:
+                found: dict[bytes, int] = {}
+                for term in terms:
+                    found |= yield from self._index.similar_terms(term, 0, same, self._budget, fields)
+                    yield
+                in_fields.append(list(found.items()))
             yield
-        return documents, similar
+        return documents, similar + in_fields
 
     def reply(self, client: Client, parts: list[Any], _is_partial: bool) -> Steps[bytes]:
         documents = max(1, sum(count for count, _ in parts))
         enc, entries = client.reply, []
+        limited = [word for word, fields in self._words.items() if fields is not None]
+        in_fields_at = {word: at for at, word in enumerate(limited, len(self._words))}
+        if any(len(similar) < len(self._words) + len(limited) for _, similar in parts):
+            raise OldNodeError
         for at, word in enumerate(self._words):
             counts: Counter[bytes] = Counter()
             for _, similar in parts:
                 counts.update(dict(similar[at]))
             if word in counts or (yield from self._listed(b"EXCLUDE", word, 0)):
                 continue
+            if word in in_fields_at:
+                in_fields = {term for _, similar in parts for term, _ in similar[in_fields_at[word]]}
+                counts = Counter({term: counts[term] for term in in_fields})
             counts.update(dict.fromkeys((yield from self._listed(b"INCLUDE", word, self._distance)), 0))
             if word in counts:
                 continue
@@ -142,10 +159,10 @@ class SpellCheckQuery(_TermsQuery):
         return near
 
 
-def _words(node: tree.QueryNode) -> Iterator[bytes]:
+def _words(node: tree.QueryNode) -> Iterator[tree.Word]:
     match node:
         case tree.Word(text) if text:
-            yield text
+            yield node
         case tree.And(children) | tree.Or(children):
             for child in children:
                 yield from _words(child)

@@ -32,12 +32,13 @@ _WORD = one_of(*_WORDS, edges=("", b"\xff", "x" * 300))
 _EXPRESSION = one_of("@n>2", "@n*2", "upper(@t)", "exists(@g)", edges=("", "(", "@x", "1/0", "(" * 300))
 _OTHER_QUERY = one_of(
     *("*=>[KNN 2 @v $v]", "(@n:[0 9])=>[KNN 3 @v $v AS d]", "~red @t:ketle", "ismissing(@g)", "w'k?t*'"),
+    r'@g:{"a\-b" | "c:\t"*}',
     edges=("", "(", "@n:[", "@x:y", "$x", b"\xff", "(" * 300, f"*=>[KNN {MAX} @v $v]"),
 )
 _OPTIONS = (
     "NOCONTENT|VERBATIM|WITHSCORES|WITHSORTKEYS|WITHPAYLOADS|RETURN 2 t n|RETURN 3 g AS x|SORTBY n DESC|"
     "SORTBY t|LIMIT 1 3|SLOP 1|INORDER|INFIELDS 1 t|INKEYS 1 hash:0|FILTER n 1 5|GEOFILTER p 3 3 400 km|"
-    "HIGHLIGHT|SUMMARIZE LEN 2|SCORER TFIDF|LANGUAGE german|DIALECT 3"
+    "HIGHLIGHT|SUMMARIZE LEN 2|SCORER TFIDF|LANGUAGE german|DIALECT 3|FORMAT STRING"
 )
 _STEPS = (
     "GROUPBY 1 @g REDUCE COUNT 0 AS n|GROUPBY 0 REDUCE SUM 1 @n AS n REDUCE QUANTILE 2 @n 0.5|"
@@ -101,7 +102,9 @@ def repair_aggregation(values: Values, request: list[bytes]) -> None:
 
 
 def repair_hybrid(values: Values, request: list[bytes]) -> None:
+    del request[2 : [each.upper() for each in request].index(b"SEARCH", 2)]
     request[5:] = b"@v", b"$v", *_phrases(values, _FUSIONS), *_phrases(values, _STEPS), *PARAMETERS[:4]
+    request[2:2] = values.pick(([], [b"2"]))
 
 
 def _prefix(values: Values) -> bytes:

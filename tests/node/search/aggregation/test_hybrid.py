@@ -62,6 +62,29 @@ def test_the_pipeline_runs_on_the_combined_rows(client):
     assert rows == [{"t": b"word", "c": b"7"}]
 
 
+@pytest.mark.parametrize(
+    ("steps", "total"),
+    [
+        ("", 9),
+        ("FILTER @n>2 LIMIT 0 1", 6),
+        ("FILTER @n>99", 0),
+        ("SORTBY 1 @n LIMIT 0 4 FILTER @n>1", 7),
+        ("FILTER @n>2 GROUPBY 1 @t", 1),
+        ("GROUPBY 1 @t REDUCE COUNT 0 AS c FILTER @c>2", 1),
+    ],
+)
+def test_the_total_leaves_out_filtered_rows(client, steps, total):
+    assert client.call(*request(f"KNN 2 K 3 COMBINE RRF 0 {steps}"))[1] == total
+
+
+def test_the_number_of_queries_may_precede_them(client):
+    rest = request("FORMAT STRING")[2:]
+    assert client.call("FT.HYBRID", "i", 2, *rest)[:4] == client.call(*request(""))[:4]
+    assert client.call("FT.PROFILE", "i", "HYBRID", "QUERY", 2, *rest)
+    for count in (0, 1, 3):
+        assert "only two" in client.error("FT.HYBRID", "i", count, *rest)
+
+
 def test_bad_requests_are_refused(client):
     refused = {
         "KNN 2 K 0": "bounds", "KNN 2 WHAT 1": "Unknown argument", "KNN 1 K": "Bad arguments",

@@ -30,6 +30,8 @@ def test_a_malformed_argument_is_refused(argument):
         (b'*"ab"', True),
         (b'"ab"*', True),
         (b"$a $a", True),
+        (rb'"c:\tmp"', True),
+        (rb'"c\:\\tmp"', False),
         (b'"a b"', False),
         (b"*$a*", False),
         (b"ab*", False),

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-TAGS = ["Ada@example.org", "ada@b.com", "adam", "new york", "new-york", "a*{|}?[b", "x\\y"]
+TAGS = ["Ada@example.org", "ada@b.com", "adam", "new york", "new-york", "a*{|}?[b", "x\\y", "c:\\tmp\\1"]
 PARAMS = ["PARAMS", 8, "a", "New", "b", "york", "y", "yo", "star", "*"]
 FOUND = {
     '*"@example.org"': [0],
@@ -17,6 +17,10 @@ FOUND = {
     '"a*"*': [5],
     '*"{|}?["*': [5],
     r'"x\\"*': [6],
+    r'"c:\tmp\1"': [7],
+    r"'c\:\\tmp\1'": [7],
+    r'"c:\t"* | *"\y"': [6, 7],
+    r'"new\ york" | "new\-york"': [3, 4],
     r"w'x\\?'": [6],
     r"w'*\?[?'": [5],
     r"*\@example\.org": [0],
