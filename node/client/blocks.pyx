@@ -11,7 +11,7 @@ cdef class Block:
     """Returned by a handler instead of a reply: the client blocks.
 
     `deadline_ms` is the client's `now_ms` plus the timeout, None for no timeout; its timer runs on steady time.
-    `timed_out` builds the reply on timeout. `cancel` is
+    `timed_out` builds the reply on timeout, or the arguments of a request that gives it. `cancel` is
     called however the wait ends, so that the code that would have answered drops it. With `retry`, the
     request runs again when the client resumes. CLIENT UNBLOCK can end a wait that `may_time_out`, even one
     without a deadline.

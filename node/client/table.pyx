@@ -93,6 +93,15 @@ cdef class ClientTable:
         client.postponed = None
         self.finish_block(client, reply, len(reply))
 
+    def time_out(self, Client client not None):
+        """Ends the client's block as its timeout does."""
+        outcome = client.blocked.timed_out()
+        if isinstance(outcome, list):
+            client.holds_reply, client.blocked_access = False, NO_ACCESS
+            self.retry_as(client, outcome)
+        else:
+            self.unblock(client, outcome)
+
     def redirect(self, Client client not None, bytes error not None):
         """Ends a wait that cannot go on here. A client of a proxy port repeats its request instead."""
         client.holds_reply, client.blocked_access = False, NO_ACCESS
@@ -182,6 +191,6 @@ cdef class _Timeout:
             (<Block> self._client.block).timer.start(self._clients.clock.after(PAUSED_POLL_MS))
             return
         try:
-            self._clients.unblock(self._client, self._client.blocked.timed_out())
+            self._clients.time_out(self._client)
         except Exception as failed:  # a bug costs only this client
             self._clients.abort(failed, [self._client])

@@ -264,7 +264,10 @@ def unblock(clients: Clients, caller: Client, argv: list[bytes]) -> bytes:
     if client is None or client.blocked is None or not client.blocked.may_time_out:
         is_elsewhere = caller.origin_id and client is not None and client.blocks_remotely
         return number(-1) if is_elsewhere else ZERO  # see node.proxy.commands.client
-    clients.unblock(client, error(UNBLOCKED) if reason == b"ERROR" else client.blocked.timed_out())
+    if reason == b"ERROR":
+        clients.unblock(client, error(UNBLOCKED))
+    else:
+        clients.time_out(client)
     return ONE
 
 

@@ -91,6 +91,17 @@ def ft_names(queries: FanoutQueries, search: Search, client: Client, _argv: list
     return queries.when_current(client, reply)
 
 
+@_listing(b"FT.ALIASLIST", 2, "8.10.0")
+def ft_aliaslist(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Returns the aliases of an index."""
+
+    def reply() -> bytes:
+        schema = search.find(client, b"FT.ALIASLIST", argv[1], by_alias=False).schema
+        return client.reply.set_of_bulks(sorted(schema.aliases))
+
+    return queries.when_current(client, reply)
+
+
 @_listing(b"FT.SYNDUMP", 2, "1.2.0")
 def ft_syndump(queries: FanoutQueries, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Returns the terms that have synonyms, each with its groups."""

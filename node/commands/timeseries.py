@@ -29,18 +29,22 @@ from node.search.budget import REPLY_COPIES
 _KEYWORDS = frozenset(
     (
         b"LATEST", b"FILTER_BY_TS", b"FILTER_BY_VALUE", b"WITHLABELS", b"SELECTED_LABELS", b"COUNT", b"ALIGN",
-        b"AGGREGATION", b"BUCKETTIMESTAMP", b"EMPTY", b"FILTER", b"GROUPBY",
+        b"AGGREGATION", b"BUCKETTIMESTAMP", b"EMPTY", b"EXCLUDEEMPTY", b"FILTER", b"GROUPBY",
     )
 )  # fmt: skip
 _NAMES_AFTER = {b"GROUPBY": 3, b"AGGREGATION": 1, b"SELECTED_LABELS": 1}
 """So many arguments are no keywords: a label, a reducer and an aggregator may be named `count`."""
 _NOT_READABLE = b"NOPERM The filter matches a time series that the user has no permission to read"
 
+_OF_LABELS = (Shape.LABEL_NAMES, Shape.LABEL_VALUE)
+_LISTS = (Shape.NAME, *_OF_LABELS)
+"""The shapes whose reply is a set of strings."""
+
 _STEP_ROWS, _STEP_SAMPLES = 512, 4096
 _ROW_BYTES, _SAMPLE_BYTES = 320, 16
 
 Row = tuple[bytes, int, bytes, bytes]
-"""A key, its slot, its group and its content."""
+"""A key, its slot, its group and its content. In a part of TS.QUERYLABELS, a result stands for the key."""
 _ORDER = itemgetter(2, 0)
 
 
@@ -58,6 +62,7 @@ class LabelQuery:
     range: list[bytes] = field(default_factory=lambda: [b"-", b"+"])
     filters: list[bytes] = field(default_factory=list)
     with_labels: bool = False
+    excludes_empty: bool = False
     selected_labels: list[bytes] = field(default_factory=list)
     group_label: bytes = b""
     reducer: bytes = b""
@@ -71,12 +76,18 @@ class LabelQuery:
     def part(self, client: Client, scope: KeyScope) -> Steps[list[Row]]:
         found: list[Row] = []
         names, offset, excluded = b"", 0, set(scope.excluded)
+        labels: set[bytes] = set()
         while True:
             rows, names, offset = find_series(client, self, self.shape, names, offset)
             rows = self._readable(client, rows)
             if scope.slots is not None:
                 rows = [row for row in rows if scope.slots[row[1]] and row[0] not in excluded]
-                scope.reported += [row[0] for row in rows if scope.slots[row[1]] == REPORTED]
+                scope.reported += dict.fromkeys(row[0] for row in rows if scope.slots[row[1]] == REPORTED)
+            if self.excludes_empty:  # only now, or NOPERM would tell which samples a series has
+                rows = [row for row in rows if row[3]]
+            elif self.shape in _OF_LABELS:
+                rows = [(label, 0, b"", b"") for label in {row[2] for row in rows} - labels]
+                labels.update(row[0] for row in rows)
             size = sum(_ROW_BYTES + len(key) + len(group) + len(content) for key, _, group, content in rows)
             self.budget.charge(size if offset else size + len(names))
             found += rows
@@ -107,12 +118,12 @@ class LabelQuery:
     def _readable(self, client: Client, rows: list[Row]) -> list[Row]:
         """Applies the user's key permissions to the rows.
 
-        Only a list of names leaves out those that the user may not read.
+        Only a list of names or labels leaves out those that the user may not read.
         """
         if client.permissions is None:
             return rows
         readable = [row for row in rows if self.acl.may_read(client, self.name, row[0])]
-        if len(readable) < len(rows) and self.shape != Shape.NAME:
+        if len(readable) < len(rows) and self.shape not in _LISTS:
             raise CommandError(_NOT_READABLE)
         return readable
 
@@ -129,13 +140,15 @@ class LabelQuery:
         if self.shape == Shape.SAMPLES:
             for value, group in groupby(rows, itemgetter(2)):
                 entries.append((yield from self._group(client, value, group)))
+        elif self.shape in _OF_LABELS:
+            rows = (next(same) for _, same in groupby(rows, _ORDER))  # several parts may have the same
         while batch := list(islice(rows, _STEP_ROWS)):
-            encoded = [bulk(row[0]) if self.shape == Shape.NAME else row[3] for row in batch]
+            encoded = [bulk(row[0]) if self.shape in _LISTS else row[3] for row in batch]
             self.budget.charge((REPLY_COPIES - 1) * sum(map(len, encoded)))
             entries += encoded
             if len(batch) == _STEP_ROWS:
                 yield
-        kind = b"*" if client.reply.version == 2 else b"~" if self.shape == Shape.NAME else b"%"
+        kind = b"*" if client.reply.version == 2 else b"~" if self.shape in _LISTS else b"%"
         return (yield from joined(entries, b"%b%d\r\n" % (kind, len(entries))))
 
     def _reduced(self, client: Client, contents: list[bytes]) -> Steps[bytes]:
@@ -213,9 +226,24 @@ def _clauses(args: list[bytes]) -> list[tuple[bytes, list[bytes]]]:
     return clauses
 
 
+def _parse_labels(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQuery:
+    if argv[1].upper() == b"LABELS":
+        query, rest = LabelQuery(name, acl, budget, Shape.LABEL_NAMES), argv[2:]
+    elif argv[1].upper() == b"VALUES" and len(argv) > 2:
+        query, rest = LabelQuery(name, acl, budget, Shape.LABEL_VALUE, group_label=argv[2]), argv[3:]
+    else:
+        raise CommandError(b"ERR TSDB: TS.QUERYLABELS takes LABELS, or VALUES and a label")
+    if rest and (rest[0].upper() != b"FILTER" or len(rest) == 1):
+        raise CommandError(b"ERR syntax error")
+    query.filters = rest[1:]
+    return query
+
+
 def _parse(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQuery:
     if name == b"TS.QUERYINDEX":
         return LabelQuery(name, acl, budget, Shape.NAME, filters=argv[1:])
+    if name == b"TS.QUERYLABELS":
+        return _parse_labels(name, acl, budget, argv)
     has_range = name != b"TS.MGET"
     (_, span), *clauses = _clauses(argv[1:])
     if b"FILTER" not in dict(clauses):
@@ -232,6 +260,8 @@ def _parse(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQue
             query.filters += values
         elif keyword == b"WITHLABELS" and not values:
             query.with_labels = True
+        elif keyword == b"EXCLUDEEMPTY" and has_range and not values:
+            query.excludes_empty = True
         elif keyword == b"SELECTED_LABELS" and values:
             query.selected_labels += values
         elif keyword == b"GROUPBY" and has_range and len(values) == 3 and values[1].upper() == b"REDUCE":
@@ -242,6 +272,8 @@ def _parse(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQue
             raise CommandError(b"ERR syntax error")
     if query.with_labels and query.selected_labels:
         raise CommandError(b"ERR TSDB: cannot accept WITHLABELS and SELECT_LABELS together")
+    if query.excludes_empty and query.shape == Shape.SAMPLES:
+        raise CommandError(b"ERR TSDB: EXCLUDEEMPTY cannot be used with GROUPBY")
     return query
 
 
@@ -270,6 +302,13 @@ _READING = _FINDING + "; and that of TS.RANGE for each result"
 
 _declare(
     b"TS.QUERYINDEX", "Returns the keys of the time series whose labels pass filters.", -2, "1.0.0", _FINDING
+)
+_declare(
+    b"TS.QUERYLABELS",
+    "Returns the label names, or the values of one label, of all time series or those that pass filters.",
+    -2,
+    "8.10.0",
+    _FINDING + ", or all",
 )
 _declare(
     b"TS.MGET",

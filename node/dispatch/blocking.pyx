@@ -8,7 +8,7 @@ nothing, and the client keeps its position in the queue.
 
 A key has one queue for each thing that waiters *take* from it: a type, or the new entries of a consumer group.
 Once a waiter finds nothing, the rest of its queue would not either. So serving the first of very many costs no
-more than serving a single one. Pure readers (XREAD) take nothing, and are all tried.
+more than serving a single one. Pure readers (XREAD, TS.READ) take nothing, and are all tried.
 
 Clients that claim other consumers' pending entries (XREADGROUP CLAIM) may also succeed merely because time
 passes, or after a change that has no event name.
@@ -53,14 +53,14 @@ cdef class Waiter(Block):
         close(&self.requests)
 
     def timed_out(self):
+        at_timeout = (<Command> self.command).spec.at_timeout
+        if at_timeout is not None:
+            return at_timeout(_arguments_in(&self.requests, self.retried_at))
         return b"*-1\r\n" if (<Client> self.client).protocol == 2 else b"_\r\n"
 
     def request(self):
         """The arguments of the request that blocked the client."""
-        cdef Request request = Request()
-        cdef size_t size = self.requests.size
-        parse_encoded(request, self.requests.start, &size)
-        return request.arguments()
+        return _arguments_in(&self.requests, 0)
 
     cdef void end(self) noexcept nogil:
         drop_interests(&self.keys)
@@ -211,6 +211,13 @@ cdef Topic* next_ready(Queue* ready) noexcept nogil:
     if key != NULL:
         key.mark &= ~READY
     return key
+
+
+cdef list _arguments_in(const Buffer* requests, size_t start):
+    cdef Request request = Request()
+    cdef size_t size = requests.size - start
+    parse_encoded(request, requests.start + start, &size)
+    return request.arguments()
 
 
 cdef inline bint _is_taken(const Topic* key, const char* takes) noexcept nogil:

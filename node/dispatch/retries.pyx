@@ -16,7 +16,7 @@ from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.checks cimport ADMITTED
-from node.engine.core.buffer cimport Buffer, clear, close
+from node.engine.core.buffer cimport Buffer, append, clear, close
 from node.engine.request cimport Request
 from node.engine.streams.reading cimport read_as_group
 from node.registry.command cimport WRITE
@@ -137,6 +137,9 @@ cdef class Retries:
             self._effects.invalidation.remember(call)
         if call.waits and waiter.claims and waiter.keys.count:
             self._claim_later(waiter, max(call.wait_until_ms - call.now_ms, 0) if call.wait_until_ms else -1)
+        if call.waits and call.retry_bytes and waiter.keys.count and not call.command.flags & WRITE:  # a read has named its next retry
+            waiter.requests.size = waiter.retried_at
+            append(&waiter.requests, call.rewritten.copied.start + call.rewritten.copied.size, call.retry_bytes)
         return 0
 
     cdef bint _is_still_permitted(self, Call call) except -1 nogil:

@@ -160,6 +160,8 @@ class CommandSpec:
     takes: bytes = (
         b""  # for an engine command that blocks on keys: what it takes from them, see node.dispatch.blocking
     )
+    at_timeout: Callable[[list[bytes]], list[bytes]] | None = None
+    """For a timeout that does not reply with null: turns the retry into the request that gives the reply."""
     route: Route | None = None
     traits: int = 0
     database_args: tuple[int, ...] = ()  # the arguments that name a database
@@ -305,6 +307,7 @@ def compiled(
     traits: int = 0,
     database_args: tuple[int, ...] = (),
     takes: bytes = b"",
+    at_timeout: Callable[[list[bytes]], list[bytes]] | None = None,
 ) -> None:
     """Declares a compiled command, beside its handler."""
     DECLARED.append(
@@ -327,6 +330,7 @@ def compiled(
             deprecated_since=deprecated_since,
             waits=waits,
             takes=takes,
+            at_timeout=at_timeout,
             route=route,
             traits=traits,
             database_args=database_args,

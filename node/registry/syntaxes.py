@@ -185,6 +185,7 @@ FLUSHDB [flush-type=<ASYNC | SYNC>]
 FT.AGGREGATE index query [argument...]
 FT.ALIASADD alias index
 FT.ALIASDEL alias
+FT.ALIASLIST index
 FT.ALIASUPDATE alias index
 FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD field option...
 FT.CONFIG action=<GET option | set=(SET option value)>
@@ -485,20 +486,30 @@ TS.MGET [LATEST] [labels=<WITHLABELS | SELECTED_LABELS label...>] FILTER label-f
 TS.MRANGE from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
     [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
     [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i
-    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])] [EXCLUDEEMPTY]
     [labels=<WITHLABELS | SELECTED_LABELS label...>] FILTER label-filter...
     [group=(GROUPBY label REDUCE reducer)]
 TS.MREVRANGE from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
     [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
     [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i
-    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])] [EXCLUDEEMPTY]
     [labels=<WITHLABELS | SELECTED_LABELS label...>] FILTER label-filter...
     [group=(GROUPBY label REDUCE reducer)]
+TS.NRANGE numkeys:i key:k... from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
+    [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
+    [aggregation=([ALIGN align] AGGREGATION aggregators... bucket-duration:i
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
+TS.NREVRANGE numkeys:i key:k... from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
+    [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
+    [aggregation=([ALIGN align] AGGREGATION aggregators... bucket-duration:i
+    [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
 TS.QUERYINDEX label-filter...
+TS.QUERYLABELS subject=<LABELS | VALUES label> [FILTER label-filter...]
 TS.RANGE key:k from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
     [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
     [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i
     [BUCKETTIMESTAMP bucket-timestamp=<START | MID | END>] [EMPTY])]
+TS.READ key:k start-timestamp [BLOCK block=(milliseconds:i min-count:i)] [MAX_COUNT max-count:i]
 TS.REVRANGE key:k from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:i...]
     [FILTER_BY_VALUE values=(min-value:d max-value:d)] [COUNT count:i]
     [aggregation=([ALIGN align] AGGREGATION aggregators bucket-duration:i

@@ -182,12 +182,12 @@ class Search:
         """Looks up an index by its name or an alias."""
         return self._by_name.get(name)
 
-    def find(self, client: Client, command: bytes, name: bytes) -> Index:
+    def find(self, client: Client, command: bytes, name: bytes, *, by_alias: bool = True) -> Index:
         """Looks up an index, and checks that the client may read all of its documents.
 
         `command` is its declared name, which ACL rules use: a request may spell it differently.
         """
-        index = self._by_name.get(name)
+        index = (self._by_name if by_alias else self.indexes).get(name)
         if index is None or client.db is not self._database:
             raise CommandError(b"No such index %b" % name[:128])
         if client.permissions is not None:

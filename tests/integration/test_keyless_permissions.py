@@ -67,6 +67,7 @@ OF_A_TENANT = [
     "FT.SYNUPDATE {0} group a b",
     "FT.SYNDUMP {0}",
     "FT.ALTER {0} SCHEMA ADD n NUMERIC",
+    "FT.ALIASLIST {0}",
     "FT.ALIASADD second {0}",
     "FT.ALIASUPDATE third {0}",
     "FT.ALIASUPDATE {0}-alias app-spare",
@@ -74,10 +75,11 @@ OF_A_TENANT = [
     "TS.MGET FILTER tenant={0}",
     "TS.MRANGE - + FILTER tenant={0}",
     "TS.MREVRANGE - + FILTER tenant={0}",
+    "TS.MRANGE 5 9 EXCLUDEEMPTY FILTER tenant={0}",
     "FT.DROP {0}-spare KEEPDOCS",
     "FT.DROPINDEX {0} DD",
 ]
-WITH_THEIR_OWN_TEST = "FT.CONFIG FT.CURSOR FT._MERGE TS.QUERYINDEX _COVERAGE _HINT _MULTI"
+WITH_THEIR_OWN_TEST = "FT.CONFIG FT.CURSOR FT._MERGE TS.QUERYINDEX TS.QUERYLABELS _COVERAGE _HINT _MULTI"
 SCHEMA = "t TEXT g TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 
 
@@ -186,6 +188,7 @@ def test_a_tenant_reaches_only_its_own_indexes_and_series(user_with):
     foreign = [line.format("other") for line in OF_A_TENANT]
     assert allowed(user, [*foreign, "FT.CREATE everything SCHEMA t TEXT", "FT.CURSOR READ other 1"]) == []
     assert run(user, "TS.QUERYINDEX kind=any") == [b"app:series"]
+    assert run(user, "TS.QUERYLABELS VALUES tenant") == [b"app"]
     assert run(user, "FT.SEARCH app word NOCONTENT") == [1, b"app:doc"]
     own = [line.format("app") for line in OF_A_TENANT]
     assert allowed(user, own) == own

@@ -16,6 +16,8 @@ cdef enum:
     PLAIN_DIGITS_MAX = 17  # before the point, in a value without an exponent
     ITEM_BYTES_MAX = DOUBLE_BYTES_MAX + 3
 
+cdef const char* _MISCOUNTED = b"ERR TSDB: the number of AGGREGATION arguments must equal numkeys"
+
 
 cdef Series* existing_series(Request request, const Key* key) noexcept nogil:
     """The series of a key that was looked up; NULL if the request is refused."""
@@ -60,7 +62,8 @@ cdef int _parse_times(Request request, int arg, int end, Range* wanted) noexcept
     return arg if wanted.time_count else request.reply_error(b"ERR TSDB: FILTER_BY_TS needs a timestamp")
 
 
-cdef bint _parse_aggregation(Request request, int arg, Range* wanted) noexcept nogil:
+cdef bint parse_aggregators(Request request, int arg, Range* wanted) noexcept nogil:
+    """A list such as `min,max`."""
     cdef const char* name = request.argv[arg]
     cdef const char* end = name + request.sizes[arg]
     cdef const char* comma = name
@@ -74,8 +77,19 @@ cdef bint _parse_aggregation(Request request, int arg, Range* wanted) noexcept n
             return request.reply_error(b"ERR TSDB: Unknown aggregation type")
         wanted.aggregator_count += 1
         name = end if comma == NULL else comma + 1
-    if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], &wanted.grid.duration):
-        return request.reply_error(b"ERR TSDB: Couldn't parse AGGREGATION")
+    return True
+
+
+cdef bint _parse_aggregation(Request request, int arg, int end, int count, Range* wanted) noexcept nogil:
+    """`count` lists of aggregators, and the duration of a bucket."""
+    cdef int at
+    for at in range(arg, arg + count):
+        if count > 1 and (at + 1 == end or is_time(request, at, &wanted.grid.duration)):
+            return request.reply_error(_MISCOUNTED)
+        if not parse_aggregators(request, at, wanted):
+            return False
+    if not parse_integer(request.argv[arg + count], request.sizes[arg + count], &wanted.grid.duration):
+        return request.reply_error(_MISCOUNTED) if count > 1 else request.reply_error(b"ERR TSDB: Couldn't parse AGGREGATION")
     return wanted.grid.duration > 0 or request.reply_error(b"ERR TSDB: bucketDuration must be greater than zero")
 
 
@@ -114,6 +128,12 @@ cdef bint _parse_values(Request request, int arg, Range* wanted) noexcept nogil:
 
 cdef bint parse_range(Request request, int arg, int end, Range* wanted) noexcept nogil:
     """Two timestamps at `arg`, and options up to `end`."""
+    cdef int lists_at
+    return parse_ranges(request, arg, end, 1, wanted, &lists_at)
+
+
+cdef bint parse_ranges(Request request, int arg, int end, int count, Range* wanted, int* lists_at) noexcept nogil:
+    """Likewise for `count` series. With AGGREGATION, each has its own list of aggregators, from `lists_at` on."""
     cdef int span = arg, aligns = 0, shows = 0
     if not parse_span(request, span, wanted):
         return False
@@ -137,8 +157,8 @@ cdef bint parse_range(Request request, int arg, int end, Range* wanted) noexcept
             _parse_values(request, arg + 1, wanted)
             arg += 3
         elif request.arg_is(arg, b"aggregation") and arg + 2 < end:
-            _parse_aggregation(request, arg + 1, wanted)
-            arg += 3
+            _parse_aggregation(request, arg + 1, end, count, wanted)
+            lists_at[0], arg = arg + 1, arg + 2 + count
         else:
             request.reply_syntax_error()
     if aligns and not wanted.aggregator_count:
@@ -236,21 +256,31 @@ cdef inline char* _end_line(char* at) noexcept nogil:
     return at + 2
 
 
-cdef void reply_row(Request request, int64_t time, const double* values, int count) noexcept nogil:
+cdef inline char* _write_values(char* out, const double* values, int count, int version) noexcept nogil:
     cdef int at
+    for at in range(count):
+        out[0] = c"+" if version == 2 else c","
+        out = _end_line(out + 1 + (_write_value(out + 1, values[at]) if version == 2 else write_double(out + 1, values[at])))
+    return out
+
+
+cdef void reply_values(Request request, const double* values, int count) noexcept nogil:
+    if request.reserve(count * ITEM_BYTES_MAX):
+        request.out_bytes = _write_values(request.out + request.out_bytes, values, count, request.version) - request.out
+
+
+cdef void reply_row(Request request, int64_t time, const double* values, int count) noexcept nogil:
     request.reply_length(c"*", 1 + count)
     if not request.reserve((1 + count) * ITEM_BYTES_MAX):
         return
     cdef char* out = request.out + request.out_bytes
     out[0] = c":"
     out = _end_line(out + 1 + write_integer(out + 1, time))
-    for at in range(count):
-        out[0] = c"+" if request.version == 2 else c","
-        out = _end_line(out + 1 + (_write_value(out + 1, values[at]) if request.version == 2 else write_double(out + 1, values[at])))
-    request.out_bytes = out - request.out
+    request.out_bytes = _write_values(out, values, count, request.version) - request.out
 
 
-cdef void reply_rows(Request request, View view, Range* wanted) noexcept nogil:
+cdef size_t reply_rows(Request request, View view, Range* wanted) noexcept nogil:
+    """Returns how many there are."""
     cdef size_t start = request.out_bytes, count = 0
     cdef Rows rows
     open_rows(&rows, view, wanted)
@@ -259,6 +289,7 @@ cdef void reply_rows(Request request, View view, Range* wanted) noexcept nogil:
         count += 1
     close_rows(&rows)
     request.put_head(start, c"*", count)
+    return count
 
 
 cdef void reply_last(Request request, View view) noexcept nogil:

@@ -27,3 +27,4 @@ cdef Name label_value(const Label* label) noexcept nogil
 cdef size_t label_bytes(const Label* label) noexcept nogil
 cdef void defragment_label(Label* label) noexcept nogil
 cdef const Pair* find_pair(Name name, Name value) noexcept nogil
+cdef const Pair* next_pair(size_t* bucket, size_t* position) noexcept nogil

@@ -15,7 +15,7 @@ from node.base.parallel cimport Mutex, lock, pthread_mutex_init, unlock
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.records cimport INTEGER, free_record, integer_of, key_bytes, key_of, new_record, record_bytes
-from node.engine.core.table cimport Table, close_table, defragment_entry, find, hash_of, insert, open_table, record_at, take
+from node.engine.core.table cimport Table, close_table, defragment_entry, find, following, hash_of, insert, open_table, record_at, take
 
 cdef Table _index  # from the size of a name, the name and the value, to the address of their `Pair`; open if not empty
 cdef Mutex _mutex
@@ -46,6 +46,12 @@ cdef const Pair* find_pair(Name name, Name value) noexcept nogil:
     cdef Pair* pair = _find(&key, hash_of(key.start, key.size))
     close(&key)
     return pair
+
+
+cdef const Pair* next_pair(size_t* bucket, size_t* position) noexcept nogil:
+    """The next of a walk over the index, which begins with two zeros; NULL at the end."""
+    cdef const char* record = following(&_index, bucket, position) if _index.count else NULL
+    return NULL if record == NULL else <Pair*> integer_of(record)
 
 
 cdef void add_label(Label* label, void* owner, Name name, Name value) noexcept nogil:

@@ -6,6 +6,8 @@ class Shape(IntEnum):
     LAST_SAMPLE = 1
     ROWS = 2
     SAMPLES = 3
+    LABEL_NAMES = 4
+    LABEL_VALUE = 5
 
 def find_series(
     client: Any, query: Any, shape: Shape, names: bytes, start: int

@@ -27,7 +27,7 @@ from node.engine.timeseries.common cimport (
     has_too_many_empty, name_in, parse_range, reply_label, reply_labels, reply_last, reply_name, reply_row, reply_rows,
     reply_text,
 )
-from node.engine.timeseries.labels cimport Label, Name, Pair, find_pair, is_same, label_name
+from node.engine.timeseries.labels cimport Label, Name, Pair, find_pair, is_same, label_name, next_pair
 from node.engine.timeseries.ranges cimport Range, Rows, View, close_rows, next_row, open_rows
 from node.engine.timeseries.rules cimport has_expired, stored_series, view_of
 from node.engine.timeseries.value cimport Series, value_of_label
@@ -39,12 +39,15 @@ cpdef enum Shape:  # what a query wants of each series
     LAST_SAMPLE  # its entry in the reply of TS.MGET
     ROWS  # its entry in the reply of TS.MRANGE
     SAMPLES  # as `reduced` takes them
+    LABEL_NAMES  # a row for each, with the name as its group
+    LABEL_VALUE  # that of the label to group by
 
 cdef enum:
     FILTERS_MAX = 256
     GROUP_COPIES = 8  # of a group's label, on its way into the reply
     STEP_WORK = 1 << 18  # in bytes of the reply
     SERIES_WORK = 512
+    LABEL_WORK = 128
     SAMPLE_WORK = 4
 
 
@@ -58,7 +61,7 @@ cdef struct Filter:
 
 cdef struct Query:  # its arguments are: a reducer, a label to group by, a range with its options, selected labels, filters
     Shape shape
-    bint is_reverse, with_labels
+    bint is_reverse, with_labels, excludes_empty
     int selected_at, filters_at
     Buffer found  # a `Found` for each series
     size_t work
@@ -159,6 +162,7 @@ cdef void _reply_aggregators(Request request, const Range* wanted) noexcept nogi
 
 
 cdef void _reply_entry(Request request, View view, Range* wanted) noexcept nogil:
+    cdef size_t start = request.out_bytes
     reply_text(request, b"*3\r\n" if request.version == 2 else b"")
     reply_name(request, view.series.name)
     if request.version == 3:
@@ -169,7 +173,8 @@ cdef void _reply_entry(Request request, View view, Range* wanted) noexcept nogil
         return
     if request.version == 3:
         _reply_aggregators(request, wanted)
-    reply_rows(request, view, wanted)
+    if not reply_rows(request, view, wanted) and _query.excludes_empty and not request.is_cut:
+        request.drop_reply(start)
 
 
 cdef void _reply_samples(Request request, View view, Range* wanted) noexcept nogil:
@@ -186,10 +191,17 @@ cdef inline bint _has_worked_enough(Request request) noexcept nogil:
     return _query.work + request.out_bytes >= STEP_WORK
 
 
+cdef void _add_found(Request request, Found found) noexcept nogil:
+    if request.has_memory(GROUP_COPIES * found.group.size):
+        found.end = request.out_bytes
+        append(&_query.found, &found, sizeof(found))
+        _query.work += found.group.size
+
+
 cdef void _take(Request request, const Series* series, Range* wanted) noexcept nogil:
     cdef Key key
     cdef Found found
-    cdef size_t size = series.name.size
+    cdef size_t at, size = series.name.size
     if stored_series(request, &key, series.name) != series or has_expired(request, &key):
         return
     if _has_worked_enough(request):
@@ -198,15 +210,21 @@ cdef void _take(Request request, const Series* series, Range* wanted) noexcept n
         return
     _query.work += <size_t> SERIES_WORK + (SAMPLE_WORK * series.count if _query.shape in (ROWS, SAMPLES) else 0)
     found.key, found.slot, found.group = series.name, key.slot, Name(b"", 0)
-    if _query.shape == SAMPLES:
+    if _query.shape == LABEL_NAMES:
+        for at in range(series.label_count):
+            found.group = label_name(&series.labels[at])
+            _add_found(request, found)
+        _query.work += LABEL_WORK * series.label_count
+        return
+    if _query.shape in (SAMPLES, LABEL_VALUE):
         found.group = value_of_label(series, name_in(request, GROUP_AT))
-        if found.group.start == NULL or not request.has_memory(GROUP_COPIES * found.group.size):
+        if found.group.start == NULL:
             return
+    if _query.shape == SAMPLES:
         _reply_samples(request, view_of(request, series, wanted.wants_latest), wanted)
-    elif _query.shape != NAME:
+    elif _query.shape in (LAST_SAMPLE, ROWS):
         _reply_entry(request, view_of(request, series, wanted.wants_latest), wanted)
-    found.end = request.out_bytes
-    append(&_query.found, &found, sizeof(found))
+    _add_found(request, found)
 
 
 cdef bint _is_first_of_name(const Label* label) noexcept nogil:
@@ -215,6 +233,19 @@ cdef bint _is_first_of_name(const Label* label) noexcept nogil:
     while earlier < label and not is_same(label_name(earlier), label_name(label)):
         earlier += 1
     return earlier == label
+
+
+cdef void _take_labelled(Request request, Range* wanted) noexcept nogil:
+    """Takes every series that has labels, where the walk meets the first of them."""
+    cdef size_t bucket = 0, position = 0
+    cdef const Pair* pair
+    cdef const Label* label
+    while not request.error.size and (pair := next_pair(&bucket, &position)) != NULL:
+        label = pair.first
+        while label != NULL and not request.error.size:
+            if label == (<const Series*> label.owner).labels:
+                _take(request, <const Series*> label.owner, wanted)
+            label = label.next
 
 
 cdef void _take_all(Request request, const Filter* filters, int count, Range* wanted) noexcept nogil:
@@ -276,6 +307,8 @@ cdef int _find(Request request) noexcept nogil:
         parsed += 1
     if parsed == count and _query.resumed.size:
         _take_deferred(request, filters, count, &wanted)
+    elif not count and _query.shape in (LABEL_NAMES, LABEL_VALUE):
+        _take_labelled(request, &wanted)
     elif parsed == count:
         _take_all(request, filters, count, &wanted)
     for at in range(<size_t> parsed):
@@ -332,7 +365,8 @@ _finding, _reducing = engine_handler(_find), engine_handler(_reduce)
 def find_series(client, query, Shape shape, bytes names not None, size_t offset):
     """Reads a step's share of the series that a `LabelQuery` selects, as (key, slot, group, content). Raises CommandError.
 
-    Also returns the `names` and the `offset` for the next step, which at first are empty and 0.
+    The content is empty for a series that EXCLUDEEMPTY leaves out. Also returns the `names` and the `offset` for the next
+    step, which at first are empty and 0.
     """
     cdef list argv = [query.reducer, query.group_label, *query.range], rows = []
     cdef const Found* found
@@ -340,6 +374,7 @@ def find_series(client, query, Shape shape, bytes names not None, size_t offset)
     memset(&_query, 0, sizeof(_query))
     _query.resumed = Name(<const char*> names + offset, len(names) - offset)
     _query.shape, _query.is_reverse, _query.with_labels = shape, query.is_reverse, query.with_labels
+    _query.excludes_empty = query.excludes_empty
     _query.selected_at, _query.filters_at = len(argv), len(argv) + len(query.selected_labels)
     called.only_reads = True
     cdef Request request = run_args(_finding, client, argv + query.selected_labels + query.filters)
@@ -349,7 +384,9 @@ def find_series(client, query, Shape shape, bytes names not None, size_t offset)
         for at in range(_query.found.size // sizeof(Found)):
             found = <const Found*> _query.found.start + at
             content = PyBytes_FromStringAndSize(request.out + start, found.end - start)
-            rows.append((found.key.start[:found.key.size], found.slot, found.group.start[:found.group.size], content))
+            if not at or found.key.start != (found - 1).key.start:
+                key = found.key.start[:found.key.size]
+            rows.append((key, found.slot, found.group.start[:found.group.size], content))
             start = found.end
         if _query.deferred.size:
             return rows, _query.deferred.start[:_query.deferred.size], 0

@@ -23,6 +23,9 @@ QUERIES = (
     ("TS.MREVRANGE", "-", "+", "AGGREGATION", "max", 2, "SELECTED_LABELS", "n", "FILTER", "kind=t", "n!=1"),
     ("TS.MRANGE", "-", "+", "WITHLABELS", "FILTER", "kind=t", "GROUPBY", "n", "REDUCE", "avg"),
     ("TS.MRANGE", "-", "+", "FILTER", "kind=t", "GROUPBY", "n", "REDUCE", "what"),
+    ("TS.MRANGE", 5, 10, "EXCLUDEEMPTY", "FILTER", "kind=t"),
+    ("TS.QUERYLABELS", "LABELS"),
+    ("TS.QUERYLABELS", "VALUES", "n", "FILTER", "kind=t", "n!=1"),
 )
 
 
@@ -61,6 +64,18 @@ def test_each_shard_applies_the_permissions_of_the_user(cluster):
     client.ask("AUTH", "u", "p")
     assert client.ask(*QUERIES[0]) == KEYS[:4]
     assert client.ask(*QUERIES[1]).startswith("-NOPERM")
+
+
+def test_a_reader_waits_at_the_owner_of_its_key(cluster, at):
+    writer, reader = cluster.connect(0), cluster.connect(at)
+    fill(writer)
+    assert reader.ask("TS.READ", "{c}0", 2, "BLOCK", 1, 5) == [[10, b"5E-1"]]
+    reader.post(("TS.READ", "{c}0", "$", "BLOCK", 0, 2), ("TS.NRANGE", 2, "{c}0", "{c}1", 20, "+"))
+    wait_until(lambda: cluster.admins[1].info("clients")["total_blocking_keys"] == "1")
+    writer.pipeline(("TS.ADD", "{c}0", 20, 1), ("TS.ADD", "{c}0", 21, 2))
+    assert reader.next() == [[20, b"1"], [21, b"2"]]
+    assert reader.next() == [[20, [b"1", b"NaN"]], [21, [b"2", b"NaN"]]]
+    assert reader.ask("TS.NRANGE", 2, "{a}0", "{c}0", "-", "+").startswith("-CROSSSLOT")
 
 
 def add_rule(client) -> None:

@@ -32,6 +32,7 @@ DELIBERATE |= {
 }
 """(command, field) → why it differs here."""
 NOT_RECORDED = {"ft.hybrid", "lmovem", "sdiffcard", "sunioncard"}
+NOT_RECORDED |= {"ft.aliaslist", "ts.nrange", "ts.nrevrange", "ts.querylabels", "ts.read"}
 """Newer than the reference."""
 OUR_OWN = {
     "_coverage",

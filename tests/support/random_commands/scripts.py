@@ -31,7 +31,7 @@ _HEAD = 4
 _KEY = re.compile(rb"[\w{}-]+:\d")
 _REPLY_WITH_MAPS = frozenset(
     b"ARINFO LCS VINFO XINFO XREAD XREADGROUP BF.INFO CF.INFO CMS.INFO TOPK.INFO TDIGEST.INFO "
-    b"TS.INFO TS.MGET TS.MRANGE TS.MREVRANGE".split()
+    b"TS.INFO TS.MGET TS.MRANGE TS.MREVRANGE TS.QUERYLABELS".split()
 )
 """These are not called in RESP3, because Lua's tables have no defined order."""
 

@@ -30,6 +30,10 @@ def _new_time(values: Values) -> bytes:
 
 SOURCES: list[tuple[str, str, Source]] = [
     ("ts.*", "timestamp", _new_time),
+    ("ts.read", "start-timestamp", either(one_of("-", "+", "$"), _time)),
+    ("ts.read", "milliseconds", Values.timeout_ms),
+    ("ts.read", "min-count", one_of(1, 1, 2, 3, edges=(0, -1, MAX, "x"))),
+    ("ts.read", "max-count", one_of(3, 5, 100, edges=(0, -1, 1, MAX, "x"))),
     ("ts.*", "from-timestamp", either(one_of("-"), _time)),
     ("ts.*", "to-timestamp", either(one_of("+"), _time)),
     (

@@ -74,7 +74,7 @@ def _without(arguments: Sequence[Argument], names: Sequence[str]) -> Iterator[Ar
 
 
 def _is_of_module(title: str) -> bool:
-    return title in module_commands() or title.startswith("ft.")  # some are newer than the recording
+    return title in module_commands() or title.startswith(("ft.", "ts."))  # some are newer than the recording
 
 
 def _group(title: str, spec: CommandSpec) -> str:

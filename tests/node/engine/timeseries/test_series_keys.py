@@ -238,6 +238,33 @@ def test_memory_is_reported_and_freed(client: Any) -> None:
     assert min(after - before for before, after in pairwise(emptied)) < 16 * 300  # statistics grow too
 
 
+def test_labels_and_their_values_are_listed_once(client: Any) -> None:
+    run(client, "SELECT 1", "TS.CREATE elsewhere LABELS far 1", "SELECT 0", "TS.CREATE bare")
+    assert run(client, "TS.QUERYLABELS LABELS") == []
+    for number in range(1500):  # more than one step
+        run(client, f"TS.CREATE k{number} LABELS n {number} odd {number % 2} only{number % 2} x")
+    assert run(client, "TS.QUERYLABELS LABELS") == [b"n", b"odd", b"only0", b"only1"]
+    assert run(client, "TS.QUERYLABELS labels filter odd=1 n!=1") == [b"n", b"odd", b"only1"]
+    assert run(client, "TS.QUERYLABELS VALUES n") == sorted(b"%d" % number for number in range(1500))
+    assert run(client, "TS.QUERYLABELS VALUES only0 FILTER odd=1") == []
+    client.call("HELLO", 3)
+    assert client.raw("TS.QUERYLABELS", "VALUES", "only0") == b"~1\r\n$1\r\nx\r\n"
+
+
+def test_excludeempty_leaves_out_series_without_rows(client: Any) -> None:
+    run(
+        client, "TS.ADD a 5 1 LABELS x 1", "TS.ADD b 1 2 LABELS x 1", "TS.ADD b 9 2", "TS.CREATE c LABELS x 1"
+    )
+    expected = {
+        "- +": [b"a", b"b"], "4 6 WITHLABELS": [b"a"], "- + FILTER_BY_VALUE 2 2": [b"b"], "20 30": [],
+        "4 6 AGGREGATION max 1 EMPTY": [b"a", b"b"],
+    }  # fmt: skip
+    for options, keys in expected.items():
+        for name in ("TS.MRANGE", "TS.MREVRANGE"):
+            kept = [entry for entry in run(client, f"{name} {options} FILTER x=1") if entry[0] in keys]
+            assert run(client, f"{name} {options} EXCLUDEEMPTY FILTER x=1") == kept
+
+
 REFUSED = {
     "TS.RANGE k - + AGGREGATION count 1 EMPTY": "1000000 empty",
     "TS.MRANGE - + AGGREGATION count 1 EMPTY FILTER a=1 GROUPBY a REDUCE sum": "1000000 empty",
@@ -249,6 +276,12 @@ REFUSED = {
     "TS.QUERYINDEX" + " a=1" * 257: "at most 256",
     "TS.QUERYINDEX a=(1": "failed parsing",
     "TS.QUERYINDEX !=1": "failed parsing",
+    "TS.QUERYLABELS VALUES": "takes LABELS",
+    "TS.QUERYLABELS LABELS FILTER": "syntax",
+    "TS.QUERYLABELS VALUES a a=1": "syntax",
+    "TS.QUERYLABELS LABELS FILTER a!=1": "at least one matcher",
+    "TS.MGET EXCLUDEEMPTY FILTER a=1": "syntax",
+    "TS.MRANGE - + EXCLUDEEMPTY FILTER a=1 GROUPBY a REDUCE sum": "EXCLUDEEMPTY",
     "TS.MGET COUNT 1 FILTER a=1": "syntax",
     "TS.MRANGE - + FILTER a=1 GROUPBY a": "syntax",
     "TS.MRANGE - + AGGREGATION min,max 1 FILTER a=1 GROUPBY a REDUCE sum": "several aggregators",

@@ -106,3 +106,16 @@ def test_damaged_data_changes_nothing(data):
 def test_a_schema_survives_as_arguments(text):
     schema, _ = parse_definition(b"i", text.split())
     assert parse_definition(b"i", arguments_of(schema))[0] == schema
+
+
+def test_the_aliases_of_an_index_are_listed(client):
+    for name in "ij":
+        client.call("FT.CREATE", name, "SCHEMA", "t", "TEXT")
+    assert client.call("FT.ALIASLIST", "i") == []
+    for alias in "cba":
+        client.call("FT.ALIASADD", alias, "i")
+    client.call("FT.ALIASUPDATE", "b", "j")
+    assert client.call("FT.ALIASLIST", "i") == [b"a", b"c"]
+    assert "No such index" in client.error("FT.ALIASLIST", "a")
+    client.call("HELLO", 3)
+    assert client.raw("FT.ALIASLIST", "j") == b"~1\r\n$1\r\nb\r\n"
