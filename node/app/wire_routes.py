@@ -11,6 +11,7 @@ from gossip.slots import SlotSet
 from node.app.services import Services
 from node.client.client import Client
 from node.dispatch.blocking import Blocking
+from node.dispatch.tracking import Tracking
 from node.registry.spec import Flag
 
 if TYPE_CHECKING:
@@ -20,15 +21,15 @@ if TYPE_CHECKING:
 
 def wire_routes(services: Services) -> None:
     _let_faults_reach(services)
-    cluster = services.cluster
-    if cluster is None:
+    cluster, migrations = services.cluster, services.migrations
+    if cluster is None or migrations is None:
         return
     cluster.on_routes_changed.append(partial(_follow_routes, services, cluster))
     services.replication.on_demoted.append(partial(_end_lost_waits, services.blocking, cluster.router))
     for database in services.databases:
         database.on_slots_replaced.append(services.tracking.slots_replaced)
-    if unsharded := {database.only_slot for database in services.databases if database.is_unsharded}:
-        cluster.on_routes_changed.append(partial(_follow_unsharded, services, cluster, unsharded, set()))
+    unsharded = SlotSet(database.only_slot for database in services.databases if database.is_unsharded)
+    migrations.on_invalidated.append(partial(_invalidate_caches, services.tracking, unsharded))
 
 
 def _follow_routes(services: Services, cluster: Cluster) -> None:
@@ -45,18 +46,12 @@ def _follow_routes(services: Services, cluster: Cluster) -> None:
             services.clock.steady_ms, lambda: services.pubsub.leave_slots(router.keeps_channels)
         )
     if services.tracking.has_keys:
-        services.timers.at(
-            services.clock.steady_ms, lambda: services.tracking.leave_slots(router.keeps_channels)
-        )
+        services.tracking.leave_slots(router.keeps_channels)
 
 
-def _follow_unsharded(services: Services, cluster: Cluster, slots: set[int], here: set[int]) -> None:
-    """Empties clients' caches when an unsharded database leaves: tracked keys have no database."""
-    gone = {slot for slot in slots if not cluster.router.keeps_channels(slot)}
-    if here & gone:
-        services.timers.at(services.clock.steady_ms, services.tracking.invalidation.all_changed)
-    here.clear()
-    here.update(slots - gone)
+def _invalidate_caches(tracking: Tracking, unsharded: SlotSet, slots: SlotSet) -> None:
+    """Tracked keys have no database, so their names do not show whether they are in an unsharded one."""
+    tracking.invalidate_slots(None if slots & unsharded else slots)
 
 
 def _end_lost_waits(blocking: Blocking, router: Router) -> None:

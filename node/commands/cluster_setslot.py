@@ -88,7 +88,7 @@ def setslot(
     def carry_out(core: Core, now_ms: int) -> None:
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
         if concerns_shard and not is_claim and not from_primary:
-            access.migrations.end_watches(SlotSet([slot]))
+            access.migrations.invalidate(SlotSet([slot]))
         if (action is SlotAction.MIGRATING or is_claim) and not from_primary:
             open_slots.hold_reply(client)
         if concerns_shard and has_record:

@@ -186,6 +186,12 @@ cdef class Invalidation:
         for prefix in prefixes:
             drop_interest(find_interest(find_topic(&self._prefixes, prefix, len(prefix)), &client.interests))
 
+    def invalidate_broadcasts(self):
+        """Invalidates all keys of the BCAST clients that hear only this node, and so none of a proxy port."""
+        for client in self.clients:
+            if client.tracked.broadcasts and client.proxy is None and not client.origin_id:
+                self._notify(client, ALL_KEYS)
+
     def count_prefixes(self):
         return self._prefixes.count
 

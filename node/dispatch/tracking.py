@@ -20,7 +20,8 @@ While no client tracks, changes are not watched for this purpose and no client's
 
 Deliberate differences from Redis: NOLOOP hides changes made by the client's own commands, but not keys that
 expired, were evicted or were dropped from the table while its command ran. SWAPDB empties caches. When a slot
-moves away, its tracked keys are invalidated even if they did not exist (a client may cache that too).
+begins to move away, its tracked keys are invalidated even if they did not exist (a client may cache that
+too), and broadcasting clients get a null.
 
 Source: https://redis.io/docs/manual/client-side-caching/, https://redis.io/commands/client-tracking/
 """
@@ -29,7 +30,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import pairwise
 
 from node.base.clock import Clock
@@ -59,7 +60,8 @@ class Tracking:
         self._keys = self.invalidation.keys
         self._cursor: int | None = None  # of the scan that checks the keys' slots
         self._is_ours: Callable[[int], bool] = lambda _slot: True
-        self._replaced: set[int] = set()  # slots, until their keys have been checked
+        self._replaced: set[int] = set()  # slots for the next scan
+        self._checked: set[int] = set()  # and for this one
         self._is_check_due = self._is_shrinking = False
         clients.on_removed.append(self.disable)
         config.on_change(directives.TRACKING_TABLE_MAX_KEYS, self._follow_limit)
@@ -132,35 +134,45 @@ class Tracking:
     def leave_slots(self, is_ours: Callable[[int], bool]) -> None:
         """Invalidates keys in slots that we do not own, whose changes we will not see; runs in slices."""
         self._is_ours = is_ours
-        was_idle, self._cursor = self._cursor is None, 0
-        if was_idle:
-            self._check_slots()
+        self._check_soon()
 
-    def slots_replaced(self, slots: list[int] | None) -> None:
+    def slots_replaced(self, slots: Iterable[int] | None) -> None:
         """Invalidates keys in slots that have come or gone at once. Whole databases are signalled apart."""
         if slots and self.has_keys:
             self._replaced.update(slots)
-            if not self._is_check_due:
-                self._is_check_due = True
-                self._later(self._check_replaced)
+            self._check_soon()
 
-    def _check_replaced(self) -> None:
-        self._is_check_due = False
-        self.leave_slots(self._is_ours)
+    def invalidate_slots(self, slots: Iterable[int] | None) -> None:
+        """Invalidates keys in slots that may change on another node, even if they return; None: all keys."""
+        if not self.invalidation.clients:
+            return
+        if slots is None:
+            self._later(self.invalidation.all_changed)
+        else:
+            self.slots_replaced(slots)
+            if self.invalidation.count_prefixes():
+                self._later(self.invalidation.invalidate_broadcasts)
+
+    def _check_soon(self) -> None:
+        """A scan that is under way ends first: a long reshard would otherwise restart it for ever."""
+        if not self._is_check_due and self._cursor is None:
+            self._later(self._check_slots)
+        self._is_check_due = True
 
     def _check_slots(self) -> None:
+        if self._cursor is None:
+            self._cursor, self._is_check_due = 0, False
+            self._checked, self._replaced = self._replaced, set()
         end_s = time.monotonic() + _SLICE_S
         while self._cursor is not None and time.monotonic() < end_s:
             self._cursor = (
                 self.invalidation.forget_in_slots(self._cursor, _FORGET_KEYS, self._is_stale) or None
             )
-        if self._cursor is not None:
+        if self._cursor is not None or self._is_check_due:
             self._later(self._check_slots)
-        elif not self._is_check_due:
-            self._replaced.clear()
 
     def _is_stale(self, slot: int) -> bool:
-        return slot in self._replaced or not self._is_ours(slot)
+        return slot in self._checked or not self._is_ours(slot)
 
     # INFO
 

@@ -99,10 +99,11 @@ class Migrations:
         self._cluster = cluster
         self._nursery: trio.Nursery | None = None
         self._shard_slots = SlotSet()
+        self.on_invalidated: list[Callable[[SlotSet], None]] = []
         self._led_shard = cluster.core.state.me.shard_id  # the last one in which we were the primary
         propagate = propagation.propagate
         slot_pause = self._slot_pause = SlotPause(context.server_state, context.clients.end_block)
-        slot_pause.on_reads_held.append(self.end_watches)
+        slot_pause.on_reads_held.append(self.invalidate)
         cleanup = self._slot_cleanup = SlotCleanup(context.databases, propagate, effects.delete_long_names)
         jobs = self.jobs = MigrationJobs(context.config, context.log, context.clock.update)
         feed = ChangeFeed(propagation.sinks, table, context.databases)
@@ -168,7 +169,7 @@ class Migrations:
             propagate=propagate,
             timers=context.timers,
         )
-        self.tracking.on_published += [self.end_watches, lambda _slots: effects.wake_waiters()]
+        self.tracking.on_published += [self.invalidate, lambda _slots: effects.wake_waiters()]
         self.old_keys = OldKeys(context, cluster=cluster, peers=peers, cleanup=cleanup, propagate=propagate)
         context.changes.on_flush.extend([self.key_moves.check_flush, flushes.expect])
         context.clients.on_removed.extend([self.source.client_closed, self.target.client_closed])
@@ -325,7 +326,7 @@ class Migrations:
         if primary is not None and primary.myself:
             self._led_shard = primary.shard_id
         before, self._shard_slots = self._shard_slots, SlotSet() if primary is None else primary.slots
-        self.end_watches(before - self._shard_slots)
+        self.invalidate(before - self._shard_slots)
         self.recorded.routes_changed()
         self.key_moves.routes_changed()
         self.source.routes_changed()
@@ -333,10 +334,15 @@ class Migrations:
         if self._slot_cleanup.count:
             self._slot_cleanup.finish(self._cluster.core.state.me.slots)
 
-    def end_watches(self, slots: SlotSet) -> None:
-        """Call as soon as the keys of these slots can change on another shard, where no WATCH sees it."""
+    def invalidate(self, slots: SlotSet) -> None:
+        """Fails WATCH and invalidates cached keys, also missing ones, so that nothing depends on a return.
+
+        Call as soon as the keys of these slots can change without this node seeing each change.
+        """
         if slots:
             self._watches.touch_slots(slots)
+            for callback in self.on_invalidated:
+                callback(slots)
 
     def slots_lost(self, slots: SlotSet) -> None:
         if dropped := self._slot_cleanup.take(slots):
@@ -363,6 +369,7 @@ class Migrations:
 
     def data_replaced(self) -> None:
         """Drops the state that a full sync has made obsolete."""
+        self._watches.touch_slots(SlotSet.all())  # a key may have come and gone before the snapshot
         self.tracking.data_replaced()
         self.exported_slots.slots = SlotSet()
         self._slot_cleanup.drop()

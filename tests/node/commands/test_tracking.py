@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from itertools import count
+from types import SimpleNamespace
+
 import pytest
 
 from gossip.slots import key_slot
@@ -230,6 +233,26 @@ def test_slots_that_are_not_ours_any_more(tracker, client, node):
     assert all(invalidate(key) in gone for key in lost)
     client.raw("MSET", *(arg for key in keys for arg in (key, 1)))
     assert pushed(reader).count(b"invalidate") == len(keys) - len(lost)
+
+
+def test_a_slot_that_is_back_before_its_keys_are_checked(tracker, node):
+    reader = tracker()
+    reader.raw("MGET", "a", "b")
+    node.tracking.invalidate_slots([key_slot(b"a")])
+    node.tracking.leave_slots(lambda _slot: True)
+    work_on(node)
+    assert pushed(reader) == invalidate("a")
+
+
+def test_the_check_of_slots_ends_while_they_keep_moving(tracker, node, monkeypatch):
+    monkeypatch.setattr("node.dispatch.tracking.time", SimpleNamespace(monotonic=count(0, 0.0006).__next__))
+    reader, keys = tracker(), [f"key:{nth}" for nth in range(2000)]
+    reader.raw("MGET", *keys)
+    for _ in range(100):
+        node.tracking.leave_slots(lambda slot: slot % 2 == 0)
+        node.clock.now_ms += 1
+        node.timers.run_due(node.clock.now_ms)
+    assert pushed(reader).count(b"invalidate") == sum(key_slot(key.encode()) % 2 for key in keys)
 
 
 class TestLeaving:

@@ -1,0 +1,179 @@
+"""A key changes while its slot is elsewhere. What its clients have left on the node must not outlast that."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from gossip.slots import key_slot
+from waiting import wait_until
+
+pytestmark = pytest.mark.extended
+
+SLOT = key_slot(b"c")
+
+
+def set_slot(admin, slot, *args) -> None:
+    wait_until(lambda: admin.ask("CLUSTER", "SETSLOT", slot, *args) == b"OK")
+
+
+def open_slot(cluster, source: int, target: int, slot: int = SLOT) -> None:
+    set_slot(cluster.admins[target], slot, "IMPORTING", cluster.ids[source])
+    set_slot(cluster.admins[source], slot, "MIGRATING", cluster.ids[target])
+
+
+def move_by_keys(cluster, source: int, target: int) -> None:
+    open_slot(cluster, source, target)
+    for key in cluster.admins[source].ask("CLUSTER", "GETKEYSINSLOT", SLOT, 1000):
+        assert cluster.admins[source].ask("MIGRATE", "127.0.0.1", cluster.nodes[target].port, key, 0, 60_000)
+    for number in (target, source, 0):
+        set_slot(cluster.admins[number], SLOT, "NODE", cluster.ids[target])
+    redirect = f"-MOVED {SLOT} 127.0.0.1:{cluster.nodes[target].port}"
+    wait_until(lambda: cluster.admins[3].ask("TYPE", "c") == redirect)
+
+
+def fail_over(cluster, successor: int, primary: int) -> None:
+    wait_until(lambda: cluster.admins[successor].info("replication").get("master_link_status") == "up")
+    assert cluster.admins[successor].ask("CLUSTER", "FAILOVER") == b"OK"
+    wait_until(lambda: cluster.admins[primary].info("replication").get("master_link_status") == "up")
+
+
+@contextmanager
+def moved(cluster) -> Iterator[int]:
+    cluster.move(b"c", 1, 2)
+    yield 2
+    cluster.move(b"c", 2, 1)
+
+
+@contextmanager
+def moved_by_keys(cluster) -> Iterator[int]:
+    move_by_keys(cluster, 1, 2)
+    yield 2
+    move_by_keys(cluster, 2, 1)
+
+
+@contextmanager
+def opened(cluster) -> Iterator[int]:
+    """The move is given up, so the slot's owner never changes."""
+    open_slot(cluster, 1, 2)
+    yield 2
+    cluster.admins[2].pipeline(("ASKING",), ("DEL", "c"))
+    for number in (1, 2):
+        set_slot(cluster.admins[number], SLOT, "STABLE")
+
+
+@contextmanager
+def failed_over(cluster) -> Iterator[int]:
+    fail_over(cluster, 3, 1)
+    yield 3
+    fail_over(cluster, 1, 3)
+
+
+@contextmanager
+def failed_over_and_synced(cluster) -> Iterator[int]:
+    """The former primary gets a snapshot in place of the writes."""
+    fail_over(cluster, 3, 1)
+    successor, former = cluster.admins[3], cluster.admins[1]
+    syncs = successor.info("stats")["sync_full"]
+    assert former.ask("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong") == b"OK"
+    assert successor.ask("CLIENT", "KILL", "TYPE", "replica") == 1
+    yield 3
+    assert successor.ask("CONFIG", "SET", "repl-backlog-size", 16384) == b"OK"
+    for _ in range(8):
+        assert successor.ask("SET", "{c}filler", bytes(1 << 18)) == b"OK"
+    assert former.ask("CONFIG", "SET", "masteruser", "", "masterauth", "") == b"OK"
+    fail_over(cluster, 1, 3)
+    assert successor.info("stats")["sync_full"] != syncs
+
+
+WAYS = [moved, moved_by_keys, opened, failed_over, failed_over_and_synced]
+
+
+def on_both_ports(cluster, *setup) -> list:
+    """Clients of the owner's own port, and of the proxy ports of the owner, its replica and another node."""
+    direct = cluster.direct(1)
+    assert not [reply for reply in direct.pipeline(*setup) if isinstance(reply, str)]
+    return [direct, *[cluster.connect(number, *setup) for number in (1, 3, 0)]]
+
+
+def write(cluster, number: int, *requests) -> None:
+    for request in requests:
+        assert not isinstance(cluster.admins[number].pipeline(("ASKING",), request)[1], str)
+
+
+@pytest.mark.parametrize("away", WAYS)
+@pytest.mark.parametrize("writes", [["SET c 1"], ["SET c 1", "DEL c"]], ids=["set", "set and deleted"])
+def test_a_watch_of_a_missing_key_fails(cluster, away, writes):
+    watchers = on_both_ports(cluster, ("WATCH", "c"))
+    with away(cluster) as writer:
+        write(cluster, writer, *map(str.split, writes))
+    transaction = [("MULTI",), ("SET", "c", 2), ("EXEC",)]
+    assert [each.pipeline(*transaction)[-1] for each in watchers] == [None] * len(watchers)
+    assert [each.pipeline(("WATCH", "c"), *transaction)[-1] for each in watchers] == [[b"OK"]] * len(watchers)
+
+
+def assert_invalidated(reader, key: bytes) -> None:
+    assert reader.next() in ([b"invalidate", [key]], [b"invalidate", None])
+
+
+@pytest.mark.parametrize("away", WAYS[:-1])
+def test_a_missing_key_is_invalidated_before_its_slot_returns(cluster, away):
+    readers = [
+        reader
+        for mode in ((), ("BCAST",))
+        for reader in on_both_ports(cluster, ("HELLO", 3), ("CLIENT", "TRACKING", "ON", *mode), ("GET", "c"))
+    ]
+    with away(cluster) as writer:
+        write(cluster, writer, ("SET", "c", 1))
+        for reader in readers:
+            assert_invalidated(reader, b"c")
+
+
+def test_a_missing_key_of_an_unsharded_database_is_invalidated_when_it_begins_to_move(cluster):
+    redirects = {each.pipeline(("SELECT", 1), ("GET", "c"), ("SELECT", 0))[1] for each in cluster.admins}
+    _, slot, address = (redirects - {None}).pop().split()
+    source = [f"127.0.0.1:{node.port}" for node in cluster.nodes].index(address)
+    reader = cluster.connect(3, ("HELLO", 3), ("SELECT", 1), ("CLIENT", "TRACKING", "ON"), ("GET", "c"))
+    open_slot(cluster, source, (source + 1) % 3, slot)
+    assert reader.next() == [b"invalidate", None]
+    for admin in cluster.admins[:3]:
+        set_slot(admin, slot, "STABLE")
+
+
+@pytest.mark.parametrize("away", WAYS[:-1])
+def test_clients_of_a_proxy_port_keep_waiting_and_listening(cluster, away):
+    waiters = [cluster.connect(number) for number in (1, 3, 0)]
+    subscribers = [cluster.connect(number, ("SSUBSCRIBE", "c")) for number in (1, 3, 0)]
+    for waiter in waiters:
+        waiter.post(("BLPOP", "{c}jobs", 0))
+    wait_until(lambda: cluster.admins[1].info("clients")["blocked_clients"] == "3")
+    client = cluster.connect(2, ("SET", "{c}written", 1))
+    with away(cluster):
+        assert client.ask("SPUBLISH", "c", "away") == 3
+    assert client.ask("WAIT", 1, 0) == 1
+    assert client.pipeline(("SPUBLISH", "c", "back"), ("RPUSH", "{c}jobs", 1, 2, 3)) == [3, 3]
+    assert sorted(waiter.next()[1] for waiter in waiters) == [b"1", b"2", b"3"]
+    assert [[each.next()[2], each.next()[2]] for each in subscribers] == [[b"away", b"back"]] * 3
+
+
+@pytest.mark.parametrize("away", WAYS)
+def test_cursors_go_on(cluster, away):
+    keys = [b"{c}%d" % number for number in range(200)]
+    client = cluster.connect(0, ("FT.CREATE", "index", "SCHEMA", "n", "NUMERIC"))
+    client.pipeline(*[("HSET", key, "n", 1) for key in keys], ("SADD", "{c}set", *keys))
+    (_, *rows), rest = client.ask("FT.AGGREGATE", "index", "*", "LOAD", 1, "__key", "WITHCURSOR", "COUNT", 50)
+    scans = {scan: client.ask(*scan, 0, "COUNT", 50) for scan in (("SCAN",), ("SSCAN", "{c}set"))}
+    with away(cluster):
+        pass
+    for scan, (cursor, found) in scans.items():
+        assert cursor != b"0"
+        while cursor != b"0":
+            cursor, more = client.ask(*scan, cursor, "COUNT", 1000)
+            found += more
+        assert set(found) >= set(keys)
+    while rest:
+        (_, *more), rest = client.ask("FT.CURSOR", "READ", "index", rest)
+        rows += more
+    assert sorted(key for _, key in rows) == sorted(keys)
