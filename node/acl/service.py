@@ -22,6 +22,7 @@ from typing import NamedTuple
 from node.acl.allowed import AllowedCommands
 from node.acl.catalog import CommandCatalog
 from node.acl.files import AclFileError, read_users, saved_text
+from node.acl.links import SENT_FOR, is_left_to_origin
 from node.acl.log import AclLog, DenialContext
 from node.acl.logins import INTERNAL_USER, Logins, password_hash
 from node.acl.rules import RuleError, RuleParser, UnmatchedError, merged, valid_name
@@ -266,6 +267,10 @@ class Acl(Logins):
 
     def refusal(self, client: Client, command: Command, argv: list[bytes]) -> bytes | None:
         """The error text for a denied request, or None. Adds the denial to the ACL log."""
+        if client.origin_id:
+            command = self.catalog.find(SENT_FOR.get(command.name, command.name)) or command
+            if is_left_to_origin(self._user_of(client), command):
+                return None
         denial = self.check_and_log(client, command, argv, _context(client))
         return None if denial is None else b"NOPERM " + denial.text()
 

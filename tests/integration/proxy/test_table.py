@@ -7,6 +7,7 @@ from hashlib import sha1
 
 import pytest
 
+from gossip.slots import key_slot
 from node.commands import load_all
 from node.registry.spec import DECLARED, Route
 
@@ -125,3 +126,64 @@ def test_every_command_is_whole_or_refused(cluster, start_single, node, protocol
         if not is_right:
             wrong[name] = reply
     assert not wrong
+
+
+# Otherwise they would fail before they use a link.
+OF_ONE_USER = {
+    "SCAN": "0 COUNT 100000",
+    "CLIENT|KILL": "127.0.0.1:1",
+    "CLIENT|TRACKING": "ON BCAST",
+    "CONFIG|GET": "max*",
+    "INFO": "everything",
+    "SLOWLOG|GET": "",
+    "COMMANDLOG|GET": "1 slow",
+    "COMMANDLOG|LEN": "slow",
+    "COMMANDLOG|RESET": "slow",
+    "SUBSCRIBE": "__keyspace@0__:c",
+    "PSUBSCRIBE": "*",
+    "SSUBSCRIBE": "c",
+    "FT.CREATE": "other SCHEMA t TEXT",
+    "FT.HYBRID": "vectors SEARCH word VSIM @v $v PARAMS 2 v abcd",
+    "FT.INFO": "index",
+    "FT.PROFILE": "index AGGREGATE QUERY word",
+    "FT.DROP": "vectors KEEPDOCS",
+    **dict.fromkeys(("MGET", "EXISTS", "TOUCH"), "a b c"),
+    **dict.fromkeys(("DEL", "UNLINK", "WATCH"), "{a}1 {b}1 {c}1"),
+    "MSET": "{a}1 1 {b}1 1 {c}1 1",
+    "JSON.MGET": "{a}2 {b}2 {c}2 $",
+}
+
+
+def test_every_command_needs_only_its_own_permission(start_cluster, start_single):
+    """No node logs a denial that one server does not, so none is hidden in a partial reply either."""
+    cluster, connect_single = start_cluster("--cluster-proxy-transactions", "yes"), start_single()
+    specs = {spec.name.decode(): spec for spec in DECLARED if spec.handler}
+    names = [*sorted(specs.keys() - ARGUMENTS.keys()), *ARGUMENTS]
+    names = [name for name in names if specs[name].route not in (Route.ONE_NODE, Route.CLUSTER_ONLY)]
+    vectors = "FT.CREATE vectors SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
+
+    def request(name):
+        if name in OF_ONE_USER:
+            return name.split("|") + OF_ONE_USER[name].split()
+        if name in KEYLESS:
+            return request_of(name)
+        return name.split("|") + ["0.001"] * (abs(specs[name].arity) - len(name.split("|")))
+
+    def denials(connect, admins):
+        connect().pipeline(*map(shlex.split, [*SETUP, vectors]))
+        for admin in admins:
+            admin.pipeline(
+                *[("ACL", "SETUSER", name, "on", "nopass", "~*", "&*", f"+{name}") for name in names]
+            )
+        refused = set()
+        for name in names:
+            client = connect()
+            with client.socket:
+                logged_in, reply = client.pipeline(("HELLO", 3, "AUTH", name, ""), request(name))
+            assert isinstance(logged_in, dict)
+            if isinstance(reply, str) and "NOPERM" in reply:
+                refused.add(name)
+        return refused, {(entry[9], entry[7]) for admin in admins for entry in admin.ask("ACL", "LOG", 128)}
+
+    assert key_slot(b"0.001") > 5461  # not at node 0
+    assert denials(lambda: cluster.connect(0), cluster.admins) == denials(connect_single, [connect_single()])
