@@ -654,6 +654,7 @@ class Services:
             info=self.info,
             shared=self._shared_state(),
             runs=self.scripting.runs,
+            invalidation=self.tracking.invalidation,
         )
 
     def _started_proxy(self, nursery: trio.Nursery) -> Proxy:

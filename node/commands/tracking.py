@@ -11,9 +11,20 @@ from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.modes import Tracked
 from node.client.registry import Clients
-from node.dispatch.tracking import Tracking
+from node.dispatch.tracking import Tracking, parse_options
 from node.registry.args import SYNTAX, integer
-from node.registry.spec import LOADING, NOSCRIPT, STALE, Route, Trait, command
+from node.registry.spec import (
+    ALLOW_BUSY,
+    LOADING,
+    NO_AUTH,
+    NOSCRIPT,
+    SKIP_MONITOR,
+    SKIP_SLOWLOG,
+    STALE,
+    Route,
+    Trait,
+    command,
+)
 from node.resp.encode import OK, bulk, bulks
 from node.resp.encode import integer as number
 
@@ -27,7 +38,7 @@ _CONNECTION = ("connection",)
 )  # fmt: skip
 def tracking(tracking: Tracking, clients: Clients, client: Client, argv: list[bytes]) -> bytes:
     """Turns invalidation messages for client-side caching on or off."""
-    wanted = _options(clients, argv[3:])
+    wanted = parse_options(client, clients, argv[3:])
     mode = argv[2].upper()
     if mode == b"ON":
         tracking.enable(client, wanted)
@@ -38,30 +49,23 @@ def tracking(tracking: Tracking, clients: Clients, client: Client, argv: list[by
     return OK
 
 
-def _options(clients: Clients, args: list[bytes]) -> Tracked:
-    wanted = Tracked()
-    rest = iter(args)
-    for arg in rest:
-        option = arg.upper()
-        if option == b"BCAST":
-            wanted.broadcasts = True
-        elif option == b"OPTIN":
-            wanted.opts_in = True
-        elif option == b"OPTOUT":
-            wanted.opts_out = True
-        elif option == b"NOLOOP":
-            wanted.no_loop = True
-        elif option not in (b"REDIRECT", b"PREFIX") or (value := next(rest, None)) is None:
-            raise CommandError(SYNTAX)
-        elif option == b"PREFIX":
-            wanted.prefixes.append(value)
-        elif wanted.redirect_id:
-            raise CommandError(b"ERR A client can only redirect to a single other client")
-        else:
-            wanted.redirect_id = integer(value)
-            if wanted.redirect_id not in clients.by_id:
-                raise CommandError(b"ERR The client ID you want redirect to does not exist")
-    return wanted
+@command(
+    b"_INVALIDATE", arity=-2, group="connection", since="8.8.0", needs=Tracking, route=Route.ONE_NODE,
+    flags=_FLAGS | NO_AUTH | ALLOW_BUSY | SKIP_MONITOR | SKIP_SLOWLOG, complexity="O(N), N: keys",
+)  # fmt: skip
+def invalidate(tracking: Tracking, client: Client, argv: list[bytes]) -> bytes:
+    """Internal: brings a client the invalidations that a client of a proxy port redirects to it.
+
+    TARGET names the client, and KEYS invalidates these keys, or all. Both return whether the client is here.
+    Only links may send it, so it needs no permission of its own.
+    """
+    if not client.origin_id:
+        raise CommandError(b"ERR _INVALIDATE is internal: only another node's proxy may send it")
+    if argv[1].upper() == b"KEYS":
+        return number(tracking.deliver(client, argv[2:]))
+    if argv[1].upper() != b"TARGET" or len(argv) != 3:
+        raise CommandError(SYNTAX)
+    return number(tracking.set_target(client, integer(argv[2])))
 
 
 @command(

@@ -34,6 +34,9 @@ cdef enum:
     PUSH_COPIES = 3  # of a name: in `_push`, which grows by half, and in the output
     ALL_COPIES = PUSH_COPIES + 1  # also in `_names`
 
+cpdef enum:
+    REDIRECTED_BYTES_MAX = 1 << 18  # that may wait for another node; more are replaced by a null
+
 
 cdef class Invalidation:
     def __cinit__(self):
@@ -145,29 +148,33 @@ cdef class Invalidation:
 
     cdef void _notify(self, Client client, size_t count) noexcept nogil:
         """Sends the `count` keys in `_names` to a client or to its redirect target."""
-        cdef Buffer* push = &self._push
-        cdef void* target = self._find(client.tracked.redirect_id) if client.tracked.redirect_id else <void*> client
-        clear(push)
-        if target == NULL:
-            client.tracked.is_broken = True
+        cdef int64_t redirect_id = client.tracked.redirect_id
+        cdef void* target = self._find(redirect_id) if redirect_id else NULL
+        if not redirect_id:
             if client.protocol == 3:
-                append(push, _BROKEN, strlen(_BROKEN))
-                append_length(push, c":", client.tracked.redirect_id)
-                client.push_bytes(push.start, push.size)
-            return
-        cdef bint is_resp3 = (<Client> target).protocol == 3
-        if not is_resp3 and not (client.tracked.redirect_id and (<Client> target).is_subscribed):
-            return
-        append(push, _PUSH if is_resp3 else _MESSAGE, strlen(_PUSH if is_resp3 else _MESSAGE))
-        if count != ALL_KEYS and can_copy(self._names.size, PUSH_COPIES):
-            append_length(push, c"*", count)
-            append(push, self._names.start, self._names.size)
-        elif is_resp3:
-            append(push, b"_\r\n", 3)
+                _send(self, client, count, True)
+        elif client.origin_id:  # a link that has asked for pushes
+            _send(self, client, count, True)
+        elif client.proxy is not None:
+            _encode_message(self, count if self._names.size <= REDIRECTED_BYTES_MAX else ALL_KEYS, True)
+            with gil:
+                client.proxy.redirection.send(self._push.start[:self._push.size])
+        elif target != NULL:
+            _send_redirected(self, <Client> target, count)
         else:
-            append(push, b"$-1\r\n", 5)
-        (<Client> target).push_bytes(push.start, push.size)
-        clear(push)
+            _report_broken(self, client)
+
+    def deliver(self, Client target not None, list keys not None):
+        """Sends a redirected invalidation that has come from a proxy port. No keys mean all."""
+        cdef bytes key
+        for key in keys:
+            append_bulk(&self._names, key, len(key))
+        _send_redirected(self, target, len(keys))
+        clear(&self._names)
+
+    def report_broken(self, Client client not None):
+        """Tells a tracking client that its redirect target was missing for an invalidation."""
+        _report_broken(self, client)
 
     # BCAST clients
 
@@ -248,6 +255,41 @@ cdef class Invalidation:
                 append_bulk(&self._names, key_of(records[at]), key_bytes(records[at]))
                 encoded += 1
         return encoded
+
+
+cdef void _encode_message(Invalidation invalidation, size_t count, bint is_push) noexcept nogil:
+    """Puts the message for the `count` keys in `_names` into `_push`."""
+    cdef Buffer* push = &invalidation._push
+    clear(push)
+    append(push, _PUSH if is_push else _MESSAGE, strlen(_PUSH if is_push else _MESSAGE))
+    if count != ALL_KEYS and can_copy(invalidation._names.size, PUSH_COPIES):
+        append_length(push, c"*", count)
+        append(push, invalidation._names.start, invalidation._names.size)
+    elif is_push:
+        append(push, b"_\r\n", 3)
+    else:
+        append(push, b"$-1\r\n", 5)
+
+
+cdef void _send(Invalidation invalidation, Client target, size_t count, bint is_push) noexcept nogil:
+    _encode_message(invalidation, count, is_push)
+    target.push_bytes(invalidation._push.start, invalidation._push.size)
+    clear(&invalidation._push)
+
+
+cdef void _send_redirected(Invalidation invalidation, Client target, size_t count) noexcept nogil:
+    if target.protocol == 3 or target.is_subscribed:
+        _send(invalidation, target, count, target.protocol == 3)
+
+
+cdef void _report_broken(Invalidation invalidation, Client client) noexcept nogil:
+    cdef Buffer* push = &invalidation._push
+    client.tracked.is_broken = True
+    if client.protocol == 3:
+        clear(push)
+        append(push, _BROKEN, strlen(_BROKEN))
+        append_length(push, c":", client.tracked.redirect_id)
+        client.push_bytes(push.start, push.size)
 
 
 cdef void _invalidate_all(Invalidation invalidation, const Topic* prefix) noexcept nogil:

@@ -37,12 +37,18 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.timers import Timers
 from node.client.client import Client
+from node.client.lines import is_application
 from node.client.modes import Tracked
 from node.client.registry import Clients
 from node.config import table as directives
 from node.config.config import Config
 from node.dispatch.invalidation import Invalidation
 from node.observe.info import Of, Size, Sources
+from node.registry.args import SYNTAX, integer
+
+NO_TARGET = b"ERR The client ID you want redirect to does not exist"
+OWN_LINK = b"LINK"
+"""A link that redirects to this gets pushes even in RESP2. Other servers send none, and refuse it."""
 
 _FORGET_KEYS = 128  # per batch, when many must be dropped
 _SLICE_S = 0.001
@@ -63,7 +69,8 @@ class Tracking:
         self._replaced: set[int] = set()  # slots for the next scan
         self._checked: set[int] = set()  # and for this one
         self._is_check_due = self._is_shrinking = False
-        clients.on_removed.append(self.disable)
+        self._targets: dict[Client, int] = {}  # the client ID that each link brings invalidations for
+        clients.on_removed.extend((self.disable, self._end_redirection))
         config.on_change(directives.TRACKING_TABLE_MAX_KEYS, self._follow_limit)
         self.invalidation.keys_max = config[directives.TRACKING_TABLE_MAX_KEYS]
         self.invalidation.on_too_many = self._shrink
@@ -100,6 +107,28 @@ class Tracking:
         client.tracked = None
         if not self.invalidation.clients:
             self._keys.clear()
+
+    # Invalidations that a client of a proxy port redirects here: see node.proxy.sessions.redirection
+
+    def set_target(self, link: Client, target_id: int) -> bool:
+        """Returns whether this node has that client."""
+        target = self._clients.by_id.get(target_id)
+        if target is None or target.is_link or not is_application(target):
+            return False
+        self._targets[link] = target_id
+        return True
+
+    def deliver(self, link: Client, keys: list[bytes]) -> bool:
+        """Invalidates these keys, or all, at a link's target. Returns whether that is still there."""
+        target = self._clients.by_id.get(self._targets.get(link, 0))
+        if target is not None:
+            self.invalidation.deliver(target, keys)
+        return target is not None
+
+    def _end_redirection(self, link: Client) -> None:
+        if link in self._targets:
+            self.deliver(link, [])
+            del self._targets[link]
 
     # The size of the table
 
@@ -187,6 +216,33 @@ class Tracking:
             "tracking_total_items": Of(self._keys, "item_count"),
             "tracking_total_prefixes": self.invalidation.count_prefixes,
         }
+
+
+def parse_options(client: Client, clients: Clients, args: list[bytes]) -> Tracked:
+    """The options of CLIENT TRACKING. Raises CommandError. A proxy port has yet to find the target."""
+    wanted = Tracked()
+    rest = iter(args)
+    for arg in rest:
+        option = arg.upper()
+        if option == b"BCAST":
+            wanted.broadcasts = True
+        elif option == b"OPTIN":
+            wanted.opts_in = True
+        elif option == b"OPTOUT":
+            wanted.opts_out = True
+        elif option == b"NOLOOP":
+            wanted.no_loop = True
+        elif option not in (b"REDIRECT", b"PREFIX") or (value := next(rest, None)) is None:
+            raise CommandError(SYNTAX)
+        elif option == b"PREFIX":
+            wanted.prefixes.append(value)
+        elif wanted.redirect_id:
+            raise CommandError(b"ERR A client can only redirect to a single other client")
+        else:
+            wanted.redirect_id = client.id if client.origin_id and value == OWN_LINK else integer(value)
+            if wanted.redirect_id <= 0 or (client.proxy is None and wanted.redirect_id not in clients.by_id):
+                raise CommandError(NO_TARGET)
+    return wanted
 
 
 def _check_options(before: Tracked | None, wanted: Tracked) -> None:

@@ -608,6 +608,7 @@ ZUNIONSTORE destination:k numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE ag
     | COUNT>]
 _COVERAGE [digests=(DIGESTS [slot:i...])]
 _HINT hint...
+_INVALIDATE action=<TARGET client-id:i | keys=(KEYS [name...])>
 """
 
 _SYNTAX = {

@@ -1,25 +1,13 @@
-"""CLIENT TRACKING, RESET, WAIT and WAITAOF, which concern the state of the session."""
+"""RESET, WAIT and WAITAOF, which concern the state of the session."""
 
 from __future__ import annotations
 
 from functools import partial
-from itertools import pairwise
 
-from node.base.errors import CommandError
 from node.config import table as directives
 from node.proxy.sessions.handlers import serves
 from node.proxy.sessions.session import Plan, Session
 from node.registry.command import Command
-
-_NEEDS_RESP3 = b"ERR On a proxy port, tracking needs RESP3 (HELLO 3) and takes no REDIRECT"
-
-
-@serves(b"CLIENT|TRACKING")
-def _tracking(session: Session, _cmd: Command, argv: list[bytes]) -> Plan:
-    options = [arg.upper() for before, arg in pairwise(argv) if before.upper() != b"PREFIX"]
-    if argv[2].upper() == b"ON" and (session.client.protocol == 2 or b"REDIRECT" in options):
-        raise CommandError(_NEEDS_RESP3)
-    return session.apply_tracking, True
 
 
 @serves(b"RESET")

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from node.client.client import Client
 from node.client.lines import LINK_NAME
+from node.dispatch.tracking import OWN_LINK
 
 
 class Login(NamedTuple):
@@ -44,5 +45,6 @@ def tracking_of(client: Client) -> tuple[bytes, ...]:
     assert tracked is not None
     tracking = [b"ON", *[b"NOLOOP"] * tracked.no_loop, *[b"BCAST"] * tracked.broadcasts]
     tracking += [b"OPTOUT"] * (tracked.opts_in or tracked.opts_out)
+    tracking += [b"REDIRECT", OWN_LINK] * bool(tracked.redirect_id and client.protocol == 2)
     tracking += [arg for prefix in tracked.prefixes if prefix for arg in (b"PREFIX", prefix)]
     return tuple(tracking)

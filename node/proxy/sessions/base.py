@@ -10,11 +10,13 @@ from typing import NamedTuple
 from gossip.state import ClusterState
 from node.client.registry import Clients
 from node.config.config import Config
+from node.dispatch.invalidation import Invalidation
 from node.observe.info import Info
 from node.proxy.peers.pool import LinkManager
 from node.proxy.peers.retries import RetryingSender
 from node.proxy.sessions.lifetime import PooledSession
 from node.proxy.sessions.lineages import Lineages
+from node.proxy.sessions.redirection import Redirection
 from node.proxy.sessions.topology_watchers import TopologyWatchers
 from node.proxy.shared_info import InfoCache
 from node.proxy.shared_state import SharedState
@@ -40,12 +42,15 @@ class ServerDeps:
     info: Info
     shared: SharedState
     runs: ScriptSupervisor
+    invalidation: Invalidation
     silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
     bare_info: InfoCache = field(default_factory=InfoCache)  # for INFO without arguments
 
 
 class BaseSession(PooledSession):
     """What transactions and tracking use of a `Session`."""
+
+    redirection: Redirection | None = None
 
     @cached_property
     def sender(self) -> RetryingSender:

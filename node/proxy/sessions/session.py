@@ -22,6 +22,7 @@ from node.proxy.sessions import errors, transactions
 from node.proxy.sessions.base import BaseSession
 from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError
 from node.proxy.sessions.pending_writes import PendingWrites
+from node.proxy.sessions.redirection import Redirection
 from node.proxy.sessions.relay import Relays
 from node.proxy.sessions.scatter import plan_split
 from node.proxy.sessions.tracking import Tracker
@@ -176,8 +177,20 @@ class Session(BaseSession):
             raise CommandError(self.server.runs.busy_text())
         return HANDLERS[cmd.name](self, cmd, argv)
 
+    def redirect(self, redirection: Redirection | None) -> None:
+        self._end_redirection()
+        self.redirection = redirection
+        if redirection is not None and self._end_redirection not in self.closers:
+            self.closers.append(self._end_redirection)
+
+    def _end_redirection(self) -> None:
+        if self.redirection is not None:
+            self.redirection.close()
+
     async def apply_tracking(self) -> bytes:
         """Brings the links in line with a change of the client's tracking."""
+        if self.client.tracked is None or not self.client.tracked.redirect_id:
+            self.redirect(None)
         self.choose_pool()
         if self.tracker is not None:
             await self.tracker.connect()

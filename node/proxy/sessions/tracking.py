@@ -4,6 +4,7 @@ With OPTIN or OPTOUT, a link is in OPTOUT mode, and CLIENT CACHING NO precedes e
 tracked. Leaving it out can only cause an invalidation too many.
 
 Whenever an invalidation may have been missed, the client is told to empty its cache.
+With REDIRECT, all messages go to the target instead (redirection.py).
 """
 
 from __future__ import annotations
@@ -17,8 +18,7 @@ from node.proxy.peers.login import Login
 from node.proxy.peers.pool import LinkPool, PoolCallbacks, PoolLink
 from node.proxy.peers.topology import SELF, Address
 from node.proxy.sessions.base import BaseSession
-
-_FORGET_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
+from node.proxy.sessions.redirection import FORGET_ALL
 
 
 class Tracker:
@@ -30,13 +30,14 @@ class Tracker:
         self._client = client = session.client
         self._deps = deps = session.deps
         self._broadcasts = client.tracked is not None and client.tracked.broadcasts
+        self._is_deaf = login.protocol == 2 and not (client.tracked and client.tracked.redirect_id)
         self.pool = LinkPool(deps.links, login, PoolCallbacks(self._pushed, self._lost), client)
         self._heard: set[tuple[Address, PoolLink | None]] | None = None
         self._is_connecting = False
         self._delayed: list[bytes] = []
         self._flushes: Counter[int] = Counter()  # by link ID, since the client last read
         self._flushed_at: tuple[int, bool] | None = None
-        if self._broadcasts or login.protocol == 2:
+        if self._broadcasts or self._is_deaf:
             deps.watchers.add(self)
             deps.watchers.retry(self)
 
@@ -47,10 +48,10 @@ class Tracker:
 
     def close(self) -> None:
         self._deps.watchers.remove(self)
-        self._push(_FORGET_ALL)
+        self._push(FORGET_ALL)
 
     def follow(self) -> None:
-        if self.pool.login.protocol == 2:  # such links bring nothing, and HELLO 3 does not replace them
+        if self._is_deaf:  # its links bring nothing, and HELLO 3 does not replace them
             self._deps.watchers.retry(self)
             if self._client.protocol == 3:
                 self._choose_pool()
@@ -69,7 +70,7 @@ class Tracker:
         self._is_connecting = False
         before, self._heard = self._heard, {(node, pool.links.get(node)) for node in primaries}
         if before is not None and not self._heard <= before and not pool.is_closed:
-            self._push(_FORGET_ALL)
+            self._push(FORGET_ALL)
         if not primaries <= set(pool.links):
             self._deps.watchers.retry(self)
 
@@ -83,18 +84,18 @@ class Tracker:
         if progress != self._flushed_at:
             self._flushed_at, self._flushes = progress, Counter()
         if self._flushes[link_id] == max(self._flushes.values(), default=0):
-            self._push(_FORGET_ALL)
+            self._push(FORGET_ALL)
         self._flushes[link_id] += 1
 
     def _pushed(self, link: PoolLink, frame: bytes) -> None:
-        if frame == _FORGET_ALL and not self._would_overtake():
+        if frame == FORGET_ALL and not self._would_overtake():
             self.flushed(link.id)
         elif frame.startswith(b">") and not (self._broadcasts and link.node == SELF):
             self._push(frame)
 
     def _lost(self, _link: PoolLink) -> None:
         self._deps.watchers.retry(self)
-        self._push(_FORGET_ALL)
+        self._push(FORGET_ALL)
 
     def _would_overtake(self) -> bool:
         """Whether the reply to a blocking command has come, and its task has yet to pass it on."""
@@ -102,16 +103,19 @@ class Tracker:
         return self._client.blocks_remotely and any(link.has_unclaimed_reply for link in links)
 
     def _push(self, frame: bytes) -> None:
-        if self._client.tracked is None or self._client.protocol == 2:
+        if (tracked := self._client.tracked) is None:
             return
-        if not self._would_overtake():
+        if self._would_overtake():
+            if not self._delayed:
+                self._deps.start(self._push_delayed)
+            self._delayed.append(frame)
+        elif tracked.redirect_id and self._session.redirection is not None:
+            self._session.redirection.send(frame)
+        elif self._client.protocol == 3:
             self._client.push(frame)
-            return
-        if not self._delayed:
-            self._deps.start(self._push_delayed)
-        self._delayed.append(frame)
 
     async def _push_delayed(self) -> None:
         await trio.lowlevel.checkpoint()
         frames, self._delayed = self._delayed, []
-        self._push(b"".join(frames))
+        for frame in frames:
+            self._push(frame)

@@ -232,7 +232,3 @@ def test_the_cache_is_emptied_when_a_link_is_lost(cluster):
     reader = cluster.connect(0, ("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "a"))
     cluster.admins[2].ask("CLIENT", "KILL", "TYPE", "normal")
     assert reader.next() == [b"invalidate", None]
-
-
-def test_tracking_needs_resp3(cluster):
-    assert "needs RESP3" in cluster.connect(0).ask("CLIENT", "TRACKING", "ON", "REDIRECT", 1)

@@ -75,6 +75,14 @@ def test_tracking_outlasts_its_permission(cluster):
     assert client.ask("CLIENT", "TRACKING", "ON", "BCAST").startswith("-NOPERM")
 
 
+def test_a_redirection_needs_only_client_tracking(cluster):
+    target = cluster.connect(2, ("HELLO", 3))
+    tracking = ("CLIENT", "TRACKING", "ON", "BCAST", "REDIRECT", target.ask("CLIENT", "ID"))
+    user(cluster, "+client|tracking", tracking)
+    cluster.admins[1].ask("SET", "c", 1)
+    assert target.next() == [b"invalidate", [b"c"]]
+
+
 def test_another_user_ends_a_subscription(cluster):
     client = user(cluster, "+ssubscribe &*", ("HELLO", 3), ("SSUBSCRIBE", "c"), ("SSUBSCRIBE", "{c}2"))
     assert client.pipeline(("AUTH", "default", ""), ("SUNSUBSCRIBE", "c"))[1] == [b"sunsubscribe", b"c", 1]

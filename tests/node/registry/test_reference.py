@@ -37,6 +37,7 @@ NOT_RECORDED |= {"ft.aliaslist", "ts.nrange", "ts.nrevrange", "ts.querylabels", 
 OUR_OWN = {
     "_coverage",
     "_hint",
+    "_invalidate",
     "_templates",
     "_multi",
     "_reserve",

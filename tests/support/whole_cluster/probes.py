@@ -197,8 +197,15 @@ def opt_in_tracking(server: Single):
     client = server.connect(("HELLO", 3), ("CLIENT", "TRACKING", "ON", "OPTIN"), ("MGET", *server.keys))
     cached = [b"{%b}" % key for key in server.keys]
     client.ask([("CLIENT", "CACHING", "YES"), ("MGET", *cached), ("SELECT", 1), ("GET", "other")])
+    target = server.connect()
+    redirect = ("CLIENT", "TRACKING", "ON", "REDIRECT", target.call("CLIENT", "ID"))
+    _subscribed(target, "SUBSCRIBE", "__redis__:invalidate")
+    server.connect(("HELLO", 2), redirect, ("MGET", *cached))
     server.connect(*(("SET", key, 1) for key in [*server.keys, *cached]))
-    return sorted(_messages(client, len(cached)))
+    redirected: list[bytes] = []
+    while len(redirected) < len(cached):
+        redirected += _messages(target, 1)[0]
+    return sorted(_messages(client, len(cached))), sorted(redirected)
 
 
 def _key_events(server: Single, subscribers: list[Connection]):
