@@ -8,7 +8,8 @@ nothing, and the client keeps its position in the queue.
 
 A key has one queue for each thing that waiters *take* from it: a type, or the new entries of a consumer group.
 Once a waiter finds nothing, the rest of its queue would not either. So serving the first of very many costs no
-more than serving a single one. Pure readers (XREAD, TS.READ) take nothing, and are all tried.
+more than serving a single one. Only a waiter that finds too few elements (BLMOVEM EXACTLY) is passed over.
+Pure readers (XREAD, TS.READ) take nothing, and are all tried.
 
 Clients that claim other consumers' pending entries (XREADGROUP CLAIM) may also succeed merely because time
 passes, or after a change that has no event name.

@@ -17,7 +17,7 @@ from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
 from node.dispatch.checks cimport ADMITTED
 from node.engine.core.buffer cimport Buffer, append, clear, close
-from node.engine.request cimport Request
+from node.engine.request cimport Key, Request
 from node.engine.streams.reading cimport read_as_group
 from node.registry.command cimport WRITE
 from node.workers.exclusion cimport COMMAND, is_brief, stop_for_main
@@ -72,22 +72,25 @@ cdef class Retries:
         return self._effects.log.drain()  # the cron may start a snapshot before this turn ends
 
     cdef int _serve_key(self, const Topic* key) except -1 nogil:
-        cdef const Interest* each = key.interests.first
-        cdef Queue readers = Queue(Buffer(NULL, 0, 0), 0)
-        cdef void* reader
+        cdef const Interest* each
+        cdef Queue waiters = Queue(Buffer(NULL, 0, 0), 0)
+        cdef void* waiter
         if key.detail_size:
             while key.interests.count and self._retry(<Waiter> key.interests.first.holder, key):
                 pass
-            return 0
+            if not key.interests.count or not _wants_more(<Waiter> key.interests.first.holder):
+                return 0
+        each = key.interests.first.next if key.detail_size else key.interests.first
         while each != NULL:
-            enqueue(&readers, each.holder)
+            enqueue(&waiters, each.holder)
             each = each.next
         try:
-            while (reader := dequeue(&readers)) != NULL:
-                if (<Waiter> reader).keys.count:
-                    self._retry(<Waiter> reader, key)
+            while (waiter := dequeue(&waiters)) != NULL:
+                if (<Waiter> waiter).keys.count and not self._retry(<Waiter> waiter, key):
+                    if key.detail_size and not _wants_more(<Waiter> waiter):
+                        break
         finally:
-            close(&readers.items)
+            close(&waiters.items)
         return 0
 
     cdef bint _retry(self, Waiter waiter, const Topic* key) except -1 nogil:
@@ -108,7 +111,8 @@ cdef class Retries:
     cdef int _try_again(self, Call call, Waiter waiter, const Topic* key) except -1 nogil:
         """Runs the waiter's command. Writes no reply if there is still nothing to take."""
         cdef bint is_served
-        call.client.now_ms = self._clock.now_ms
+        cdef Key source
+        call.client.now_ms, waiter.keys.first.mark = self._clock.now_ms, False
         if call.client.permissions is not None:
             waiter.load_sent(call)
             if is_parallel and not self._checks.knows_permission(call):
@@ -123,6 +127,8 @@ cdef class Retries:
         is_served = not call.waits and not call.error.size
         if not is_served:
             call.drop_reply(0)
+        if call.waits and waiter.first:
+            waiter.keys.first.mark = call.find(&source, waiter.first)
         # A source key of the wrong type is skipped; a destination of the wrong type is an error.
         if not call.waits and call.error.size and not (waiter.first and _is_wrong_type(call) and not _holds(call, key)):
             call.reply_with_error()
@@ -181,6 +187,11 @@ cdef class Retries:
         finally:
             unpin(key)
         self.serve_waiters()  # its changes may unblock other clients
+
+
+cdef inline bint _wants_more(Waiter waiter) noexcept nogil:
+    """Whether its last retry has left elements to those behind it, because they were too few for it."""
+    return waiter.keys.first.mark
 
 
 cdef bint _is_wrong_type(Call call) noexcept nogil:

@@ -64,11 +64,15 @@ BITFIELD key:k [operation=<GET get-block=(encoding offset:i) | write=([OVERFLOW 
 BITFIELD_RO key:k [GET get-block=(encoding offset:i),...]
 BITOP operation=<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey:k key:k...
 BITPOS key:k bit:i [range=(start:i [end-unit-block=(end:i [unit=<BYTE | BIT>])])]
+BITRANGEINTARRAY key:k start:i end:i [unit=<BYTE | BIT>] [LIMIT limit:i] [ZEROS]
 BLMOVE source:k destination:k wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:d
+BLMOVEM source:k destination:k wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:d
+    [several=(amount=<COUNT count:i | EXACTLY count:i> ordering=<OBO | BULK>)]
 BLMPOP timeout:d numkeys:i key:k... where=<LEFT | RIGHT> [COUNT count:i]
 BLPOP key:k... timeout:d
 BRPOP key:k... timeout:d
 BRPOPLPUSH source:k destination:k timeout:d
+BZMOVE source:k destination:k where=<MIN | MAX> timeout:d [COUNT count:i]
 BZMPOP timeout:d numkeys:i key:k... where=<MIN | MAX> [COUNT count:i]
 BZPOPMAX key:k... timeout:d
 BZPOPMIN key:k... timeout:d
@@ -262,6 +266,9 @@ HGETALL key:k
 HGETDEL key:k FIELDS fields=(numfields:i field...)
 HGETEX key:k [expiration=<EX seconds:i | PX milliseconds:i | EXAT unix-time-seconds:t
     | PXAT unix-time-milliseconds:t | PERSIST>] FIELDS fields=(numfields:i field...)
+HIMPORT|DISCARD fieldset-name
+HIMPORT|PREPARE fieldset-name field...
+HIMPORT|SET key:k fieldset-name value...
 HINCRBY key:k field increment:i
 HINCRBYFLOAT key:k field increment:d
 HKEYS key:k
@@ -409,7 +416,7 @@ SHUTDOWN [abort-selector=<save-selector-block=([save-selector=<NOSAVE | SAVE>] [
 SINTER key:k...
 SINTERCARD numkeys:i key:k... [LIMIT limit:i]
 SINTERSTORE destination:k key:k...
-SISMEMBER key:k member
+SISMEMBER key:k member [XX]
 SLAVEOF args=<host-port=(host port:i) | no-one=(NO ONE)>
 SLOWLOG|GET [count:i]
 SMEMBERS key:k
@@ -562,9 +569,10 @@ XLEN key:k
 XNACK key:k group mode=<SILENT | FAIL | FATAL> IDS ids=(numids:i id...) [RETRYCOUNT count:i] [FORCE]
 XPENDING key:k group [filters=([IDLE min-idle-time:i] start end count:i [consumer])]
 XRANGE key:k start end [COUNT count:i]
-XREAD [COUNT count:i] [MAXCOUNT maxcount:i] [BLOCK milliseconds:i] STREAMS streams=(key:k... id...)
-XREADGROUP GROUP group-block=(group consumer) [COUNT count:i] [BLOCK milliseconds:i] [CLAIM min-idle-time:i]
-    [NOACK] STREAMS streams=(key:k... id...)
+XREAD [COUNT count:i] [MAXCOUNT maxcount:i] [MAXSIZE maxsize:i] [BLOCK milliseconds:i]
+    STREAMS streams=(key:k... id...)
+XREADGROUP GROUP group-block=(group consumer) [COUNT count:i] [MAXCOUNT maxcount:i] [MAXSIZE maxsize:i]
+    [BLOCK milliseconds:i] [CLAIM min-idle-time:i] [NOACK] STREAMS streams=(key:k... id...)
 XREVRANGE key:k end start [COUNT count:i]
 XSETID key:k last-id [ENTRIESADDED entries-added:i] [MAXDELETEDID max-deleted-id]
 XTRIM key:k trim=(strategy=<MAXLEN | MINID> [operator=<equal='=' | approximately=~>] threshold [LIMIT
@@ -582,6 +590,8 @@ ZINTERCARD numkeys:i key:k... [LIMIT limit:i]
 ZINTERSTORE destination:k numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE aggregate=<SUM | MIN | MAX
     | COUNT>]
 ZLEXCOUNT key:k min max
+ZMOVE source:k destination:k where=<MIN | MAX | BYSCORE range=(min:d max:d)> [COUNT count:i]
+ZMOVEMEMBER source:k destination:k [condition=<NX | XX>] MEMBERS members=(nummembers:i member...)
 ZMPOP numkeys:i key:k... where=<MIN | MAX> [COUNT count:i]
 ZMSCORE key:k member...
 ZPOPMAX key:k [count:i]

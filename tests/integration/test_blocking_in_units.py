@@ -18,6 +18,8 @@ BLOCKING = [
     (LIST, "BLMPOP 0 1 q LEFT"),
     (LIST, "BLMOVE q other LEFT RIGHT 0"),
     (LIST, "BRPOPLPUSH q other 0"),
+    (LIST, "BLMOVEM q other LEFT RIGHT 0"),
+    (ZSET, "BZMOVE q other MIN 0"),
     (ZSET, "BZPOPMIN q 0"),
     (ZSET, "BZPOPMAX q 0"),
     (ZSET, "BZMPOP 0 1 q MIN"),

@@ -408,6 +408,7 @@ def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     [
         "SPOP set 40000",
         "LMOVEM list other LEFT RIGHT COUNT 40000 BULK",
+        "ZMOVE zset other MIN COUNT 40000",
         "XAUTOCLAIM stream g d 0 0 COUNT 40000 JUSTID",
         "XREADGROUP GROUP g c STREAMS stream 0",
     ],
@@ -419,7 +420,7 @@ def test_a_command_needs_memory_for_what_it_propagates(ready_node, command):
     fill = """for i = ARGV[1] + 1, ARGV[1] + 5000 do
         local text = i .. string.rep('x', 120)
         redis.call('SADD', 'set', text) redis.call('RPUSH', 'list', text)
-        redis.call('XADD', 'stream', i, 'f', 1)
+        redis.call('ZADD', 'zset', i, text) redis.call('XADD', 'stream', i, 'f', 1)
     end
     redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'stream', '>')"""
     for first in range(0, 50_000, 5000):

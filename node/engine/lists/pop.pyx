@@ -2,7 +2,7 @@
 """List commands that pop elements from an end, including the blocking ones.
 
 Popping the last element removes the key. LMPOP and the blocking commands are propagated by their effect: as
-LPOP, RPOP, LMOVE or RPOPLPUSH. LMOVEM, which servers before Redis 8.10 lack, is propagated as a pop and a push.
+LPOP, RPOP, LMOVE or RPOPLPUSH. LMOVEM and BLMOVEM, which servers before Redis 8.10 lack, become a pop and a push.
 
 Source: the pages of these commands; t_list.c of Redis 7.2 for the order of checks.
 """
@@ -330,28 +330,37 @@ cdef void _move_block(Request request, Key* source, Key* target, Block* block) n
     close(&block.content)
 
 
-cdef int lmovem(Request request) noexcept nogil:
+cdef bint _read_block(Request request, int arg, Block* block, int64_t* count, bint* is_exact) noexcept nogil:
+    """Parses the two sides, and the options from argument `arg` on; False if the request is refused."""
+    cdef bint is_bulk = True
+    count[0], is_exact[0] = 1, False
+    if not _read_side(request, 3, &block.from_left) or not _read_side(request, 4, &block.to_left):
+        return False
+    if request.argc > arg:
+        if request.argc != arg + 3:
+            return request.reply_syntax_error()
+        is_exact[0], is_bulk = request.arg_is(arg, b"exactly"), request.arg_is(arg + 2, b"bulk")
+        if not (is_exact[0] or request.arg_is(arg, b"count")) or not (is_bulk or request.arg_is(arg + 2, b"obo")):
+            return request.reply_syntax_error()
+        if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], count) or count[0] < 1:
+            return request.reply_error(b"ERR count should be greater than 0")
+    block.keeps_order = is_bulk or block.from_left != block.to_left
+    return True
+
+
+cdef int _move_several(Request request, bint blocks) noexcept nogil:
     cdef Key source, target
     cdef Block block
-    cdef int64_t count = 1, length
-    cdef bint is_exact = False, is_bulk = True
-    if not _read_side(request, 3, &block.from_left) or not _read_side(request, 4, &block.to_left):
+    cdef int64_t count, length
+    cdef bint is_exact
+    if not _read_block(request, 5 + blocks, &block, &count, &is_exact) or (blocks and not request.may_wait_s(5)):
         return 0
-    if request.argc > 5:
-        if request.argc != 8:
-            return request.reply_syntax_error()
-        is_exact, is_bulk = request.arg_is(5, b"exactly"), request.arg_is(7, b"bulk")
-        if not (is_exact or request.arg_is(5, b"count")) or not (is_bulk or request.arg_is(7, b"obo")):
-            return request.reply_syntax_error()
-        if not parse_integer(request.argv[6], request.sizes[6], &count) or count < 1:
-            return request.reply_error(b"ERR count should be greater than 0")
     cdef int found = find_list(request, &source, 1)
-    if found != FOUND:
-        return 0 if found == FAILED else request.reply_null_array()
-    if (found := find_list(request, &target, 2)) == FAILED:
+    if found == FAILED or (found == FOUND and (found := find_list(request, &target, 2)) == FAILED):
         return 0
-    length = list_length(source.record)
-    if is_exact and length < count:
+    length = 0 if source.record == NULL else list_length(source.record)
+    if length < (count if is_exact else 1):
+        request.waits = blocks and not request.in_unit
         return request.reply_null_array()
     count = min(count, length)
     if count > INT32_MAX - 2:
@@ -361,12 +370,20 @@ cdef int lmovem(Request request) noexcept nogil:
     if count > 1 and is_big(source.record):
         if not request.has_memory(copies * (span_bytes(big_list(source.record), start, start + count) + sizeof(Item) * count)):
             return 0
-    block.count, block.keeps_order = <int> count, is_bulk or block.from_left != block.to_left
+    block.count = <int> count
     if found == MISSING:
         create_list(request, &target)
         request.find(&source, 1)  # its entry may have moved
     _move_block(request, &source, &source if source.entry == target.entry else &target, &block)
     return 0
+
+
+cdef int lmovem(Request request) noexcept nogil:
+    return _move_several(request, False)
+
+
+cdef int blmovem(Request request) noexcept nogil:
+    return _move_several(request, True)
 
 
 # Command declarations: see node.registry.spec
@@ -426,6 +443,12 @@ compiled(
     engine_handler(blmove), b"BLMOVE",
     "Moves an element from either end of a list to either end of another; blocks while the source is empty.",
     arity=6, since="6.2.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(1)", **OF_LISTS,
+)
+compiled(
+    engine_handler(blmovem), b"BLMOVEM",
+    "Moves several elements from either end of a list to either end of another; blocks while the source has too few.",
+    arity=-6, since="8.10.0", flags=WRITE | BLOCKING | DENYOOM, keys=MOVES, takes=b"list", complexity="O(M), M: elements moved",
+    **OF_LISTS,
 )
 compiled(
     engine_handler(brpoplpush), b"BRPOPLPUSH",

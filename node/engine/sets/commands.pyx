@@ -194,11 +194,14 @@ cdef int scard(Request request) noexcept nogil:
 cdef int sismember(Request request) noexcept nogil:
     cdef Key key
     cdef Member member
+    cdef bint reports_missing = request.argc == 4 and request.arg_is(3, b"xx")
+    if request.argc > 3 and not reports_missing:
+        return request.reply_error(b"ERR wrong number of arguments for 'sismember' command")
     cdef int found = read_set(request, &key, 1)
-    if found == FAILED:
-        return 0
+    if found != FOUND:
+        return 0 if found == FAILED else request.reply_integer(-1 if reports_missing else 0)
     member_at(request, 2, &member)
-    return request.reply_integer(found and has_member(key.record, &member))
+    return request.reply_integer(has_member(key.record, &member))
 
 
 cdef int smismember(Request request) noexcept nogil:
@@ -290,8 +293,8 @@ compiled(
     arity=2, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_SETS,
 )
 compiled(
-    engine_handler(sismember), b"SISMEMBER", "Returns whether a set has a member.",
-    arity=3, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_SETS,
+    engine_handler(sismember), b"SISMEMBER", "Returns whether a set has a member; with XX, -1 if the key is missing.",
+    arity=-3, since="1.0.0", flags=READONLY | FAST, keys=[key_at(1, RO)], complexity="O(1)", **OF_SETS,
 )
 compiled(
     engine_handler(smismember), b"SMISMEMBER", "Returns, for each given member, whether it is in a set.",

@@ -8,6 +8,9 @@ gone, whether or not the key still exists.
 With CLAIM, XREADGROUP first returns pending entries that have been idle long enough or were released
 (ages.pyx). A client blocked with CLAIM also wakes up when the oldest pending entry becomes claimable.
 
+MAXCOUNT and MAXSIZE limit all streams together, which are read in the order given. MAXSIZE is checked before
+each entry but the first, so a reply may exceed it by one entry.
+
 XREADGROUP is propagated as an XCLAIM for each delivery, an XGROUP SETID for the group's new position, and an
 XGROUP CREATECONSUMER if no XCLAIM creates a new consumer. Reading the history counts as a delivery too.
 All that takes more memory than the reply, so the deliveries are counted first unless COUNT keeps them few.
@@ -46,6 +49,7 @@ cdef enum:
     OLD_EXTRA_BYTES = 64  # the ages of a claimed entry, or the reply with a deleted one
     ZERO_AGES_BYTES = 8  # a new entry's idle time and delivery count, for CLAIM
     UNCOUNTED_DELIVERIES = 512
+    ENTRY_BYTES_MIN = 16  # less than any entry takes in a reply
 
 
 cdef struct Reading:  # the parsed arguments
@@ -54,7 +58,9 @@ cdef struct Reading:  # the parsed arguments
     int group  # index of the group name, which the consumer name follows; 0 without GROUP
     bint waits, without_ack
     int64_t most  # of each stream
-    int64_t total_most  # of all streams together
+    int64_t total_most  # of all streams together; counts down as they are read
+    int64_t reply_bytes_max
+    size_t reply_start
     int64_t claimed_ms  # CLAIM's minimum idle time; NOT_CLAIMED without CLAIM
 
 
@@ -68,11 +74,17 @@ cdef bint _read_claim(Request request, int arg, bint of_group, int64_t* claimed_
     return not request.error.size
 
 
+cdef bint _read_limit(Request request, int arg, int64_t* limit, const char* error) noexcept nogil:
+    if request.integer(arg, limit) and limit[0] < 1:
+        request.reply_error(error)
+    return not request.error.size
+
+
 cdef bint _read_args(Request request, Reading* asked, bint of_group) noexcept nogil:
     """Parses the arguments; False if the request is refused."""
     cdef int arg = 1, left
     asked.first = asked.group = 0
-    asked.total_most = INT64_MAX
+    asked.total_most, asked.reply_bytes_max, asked.reply_start = INT64_MAX, INT64_MAX, request.out_bytes
     asked.waits, asked.without_ack, asked.most, asked.claimed_ms = False, False, INT64_MAX, NOT_CLAIMED
     while arg < request.argc and not asked.first:
         left = request.argc - arg - 1
@@ -85,12 +97,14 @@ cdef bint _read_args(Request request, Reading* asked, bint of_group) noexcept no
             arg += 1
             if not request.integer(arg, &asked.most):
                 return False
-        elif left and not of_group and request.arg_is(arg, b"maxcount"):
+        elif left and request.arg_is(arg, b"maxcount"):
             arg += 1
-            if not request.integer(arg, &asked.total_most):
+            if not _read_limit(request, arg, &asked.total_most, b"ERR MAXCOUNT must be a positive integer"):
                 return False
-            if asked.total_most < 1:
-                return request.reply_error(b"ERR MAXCOUNT must be a positive integer")
+        elif left and request.arg_is(arg, b"maxsize"):
+            arg += 1
+            if not _read_limit(request, arg, &asked.reply_bytes_max, b"ERR MAXSIZE must be a positive integer"):
+                return False
         elif left and request.arg_is(arg, b"streams"):
             asked.first, asked.streams = arg + 1, left // 2
             if left & 1:
@@ -127,7 +141,41 @@ cdef bint _read_args(Request request, Reading* asked, bint of_group) noexcept no
         request.reply_error(b"ERR MAXCOUNT must be greater than or equal to COUNT")
     if asked.most <= 0:
         asked.most = INT64_MAX
+    asked.most = min(asked.most, asked.total_most)
+    if asked.reply_bytes_max != INT64_MAX:  # keeps the estimates of memory in proportion
+        asked.most = min(asked.most, asked.reply_bytes_max // ENTRY_BYTES_MIN + 1)
     return not request.error.size
+
+
+cdef inline int64_t _room(Request request, const Reading* asked) noexcept nogil:
+    """How many bytes are left of MAXSIZE; may be negative."""
+    if asked.reply_bytes_max == INT64_MAX:
+        return INT64_MAX
+    return 0 if request.is_cut else asked.reply_bytes_max - <int64_t> (request.out_bytes - asked.reply_start)
+
+
+cdef inline bint _takes_more(Request request, const Reading* asked, int64_t replied) noexcept nogil:
+    """Whether another entry of a stream may follow the `replied` ones."""
+    return replied < asked.most and (not replied or _room(request, asked) > 0)
+
+
+cdef void _count_entries(Request request, Reading* asked, int64_t replied) noexcept nogil:
+    """After a stream: sets the limit for the next one, to 0 if the reply is complete."""
+    asked.total_most -= replied
+    asked.most = min(asked.most, 0 if replied and _room(request, asked) <= 0 else asked.total_most)
+
+
+cdef size_t _measure(Cursor* cursor, int64_t* most, int64_t room, size_t extra_bytes) noexcept nogil:
+    """Like `measure_entries`, but stops after the entry that fills `room`, and then lowers `most` to their number."""
+    cdef size_t size = 0, entry_bytes
+    cdef int64_t count = 0
+    if room == INT64_MAX:
+        return measure_entries(cursor, most[0], extra_bytes)
+    while count < most[0] and (not count or <int64_t> size < room) and (entry_bytes := measure_entries(cursor, 1, extra_bytes)):
+        size += entry_bytes
+        count += 1
+    most[0] = count
+    return size
 
 
 cdef inline bint _is_symbol(Request request, int arg, char symbol) noexcept nogil:
@@ -164,7 +212,7 @@ cdef void _wait(Request request, const Reading* asked) noexcept nogil:
     cdef bint is_limited = asked.most != INT64_MAX, claims = asked.claimed_ms != NOT_CLAIMED
     request.wait_with(
         4 + 2 * asked.streams + (3 if asked.group else 0) + (2 if claims else 0) + (2 if is_limited else 0)
-        + (2 if asked.total_most != INT64_MAX else 0) + asked.without_ack
+        + (2 if asked.total_most != INT64_MAX else 0) + (2 if asked.reply_bytes_max != INT64_MAX else 0) + asked.without_ack
     )
     if asked.group:
         rewrite_text(request, b"XREADGROUP")
@@ -182,6 +230,9 @@ cdef void _wait(Request request, const Reading* asked) noexcept nogil:
     if asked.total_most != INT64_MAX:
         rewrite_text(request, b"MAXCOUNT")
         rewrite_integer(request, asked.total_most)
+    if asked.reply_bytes_max != INT64_MAX:
+        rewrite_text(request, b"MAXSIZE")
+        rewrite_integer(request, asked.reply_bytes_max)
     if asked.without_ack:
         rewrite_text(request, b"NOACK")
     rewrite_text(request, b"BLOCK")
@@ -247,20 +298,23 @@ cdef int xread(Request request) noexcept nogil:
         if asked.waits:
             _wait(request, &asked)
         return request.reply_null_array()
-    cdef size_t start = request.out_bytes
-    cdef int64_t left = asked.total_most
-    cdef bint may_stop = streams > 1 and left != INT64_MAX
+    cdef int64_t most
+    cdef bint is_sized = asked.reply_bytes_max != INT64_MAX, may_stop = streams > 1 and (is_sized or asked.total_most != INT64_MAX)
     if not may_stop:
         _begin_streams(request, streams)
     streams = 0
     for arg in range(asked.first, asked.first + asked.streams):
-        if left and _find_news(request, &asked, arg, &key, &position) == FOUND:
+        if asked.most and _find_news(request, &asked, arg, &key, &position) == FOUND:
             _begin_stream(request, &key)
             open_cursor(&cursor, stream_of(key.record), position + 1)
-            left -= reply_entries(request, &cursor, LAST_ID, min(asked.most, left))
+            most = asked.most
+            if is_sized:
+                _measure(&cursor, &most, _room(request, &asked), 0)
+                open_cursor(&cursor, stream_of(key.record), position + 1)
+            _count_entries(request, &asked, reply_entries(request, &cursor, LAST_ID, most))
             streams += 1
     if may_stop:
-        request.put_head(start, c"*" if request.version == 2 else c"%", streams)
+        request.put_head(asked.reply_start, c"*" if request.version == 2 else c"%", streams)
     return 0
 
 
@@ -393,10 +447,13 @@ cdef int xreadgroup(Request request) noexcept nogil:
 
 cdef size_t _news_bytes(const Reading* asked, const Source* source) noexcept nogil:
     cdef Cursor cursor
+    cdef int64_t most = asked.most
     if source.of_history or not _has_behind(source.stream, source.group.last_id):
         return 0
     open_cursor(&cursor, source.stream, source.group.last_id + 1)
-    return STREAM_HEAD_BYTES + source.key.size + measure_entries(&cursor, asked.most, ZERO_AGES_BYTES if _claims(asked, source) else 0)
+    return STREAM_HEAD_BYTES + source.key.size + _measure(
+        &cursor, &most, asked.reply_bytes_max, ZERO_AGES_BYTES if _claims(asked, source) else 0
+    )
 
 
 cdef size_t _old_bytes(Request request, const Reading* asked, const Source* source) noexcept nogil:
@@ -407,8 +464,9 @@ cdef size_t _old_bytes(Request request, const Reading* asked, const Source* sour
     cdef StreamId id
     cdef Position here
     cdef Cursor cursor
-    cdef int64_t time_ms
-    cdef size_t nth, size = STREAM_HEAD_BYTES + source.key.size if source.of_history else 0
+    cdef Entry entry
+    cdef int64_t time_ms, replied_bytes = 0
+    cdef size_t nth, entry_bytes, size = STREAM_HEAD_BYTES + source.key.size if source.of_history else 0
     if source.of_history:
         consumer = <const Consumer*> find_name(&source.group.consumers, request.argv[name], request.sizes[name])
         if consumer != NULL:
@@ -420,8 +478,14 @@ cdef size_t _old_bytes(Request request, const Reading* asked, const Source* sour
     elif _claims(asked, source) and source.group.pending.count:
         _find_old(source, request.now_ms - asked.claimed_ms, asked.most, &ids, &time_ms)
     for nth in range(ids.size // sizeof(StreamId)):
-        open_cursor(&cursor, source.stream, (<const StreamId*> ids.start)[nth])
-        size += measure_entries(&cursor, 1, 0) + OLD_EXTRA_BYTES
+        id, entry_bytes = (<const StreamId*> ids.start)[nth], 0
+        if find_entry(&cursor, source.stream, id, &entry):
+            open_cursor(&cursor, source.stream, id)
+            entry_bytes = measure_entries(&cursor, 1, 0)
+        size += entry_bytes + OLD_EXTRA_BYTES
+        replied_bytes += entry_bytes
+        if replied_bytes >= asked.reply_bytes_max:
+            break
     close(&ids)
     return size
 
@@ -432,7 +496,7 @@ cdef int read_as_group(Request request, size_t news_bytes_max) noexcept nogil:
     cdef Source source
     cdef int arg, replies = 0, replied = 0
     cdef int64_t due_ms = 0
-    cdef size_t position, needed_bytes = 0, news_bytes = 0
+    cdef size_t needed_bytes = 0, news_bytes = 0
     if not _read_args(request, &asked, True):
         return 0
     for arg in range(asked.first, asked.first + asked.streams):
@@ -460,23 +524,24 @@ cdef int read_as_group(Request request, size_t news_bytes_max) noexcept nogil:
             request.wait_until_ms = due_ms
         return 0
     _count_read(request, &asked)
-    position = request.out_bytes
     if asked.streams == 1 and replies:
         _begin_streams(request, 1)
     for arg in range(asked.first, asked.first + asked.streams):
         if asked.streams > 1:
             _find_source(request, &asked, arg, &source)
         replied += _read_source(request, &asked, &source)
+        if not asked.most:
+            break
     if not replied:
         if asked.waits:
             _wait(request, &asked)
         return request.reply_null_array()
     if asked.streams > 1:
-        request.put_head(position, c"*" if request.version == 2 else c"%", replied)
+        request.put_head(asked.reply_start, c"*" if request.version == 2 else c"%", replied)
     return 0
 
 
-cdef bint _read_source(Request request, const Reading* asked, Source* source) noexcept nogil:
+cdef bint _read_source(Request request, Reading* asked, Source* source) noexcept nogil:
     """Reads from one stream for the consumer; returns whether it added anything to the reply."""
     cdef int name = asked.group + 1
     cdef Consumer* consumer = <Consumer*> find_name(&source.group.consumers, request.argv[name], request.sizes[name])
@@ -500,7 +565,7 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
         return False
     _begin_stream(request, &source.key)
     if source.of_history:
-        _reply_history(request, source, consumer, asked.most)
+        _reply_history(request, source, consumer, asked)
         return True
     _deliver(request, source, consumer, asked, &old, has_news)
     close(&old)
@@ -511,18 +576,18 @@ cdef bint _read_source(Request request, const Reading* asked, Source* source) no
 
 
 cdef void _deliver(
-    Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* old, bint has_news
+    Request request, Source* source, Consumer* consumer, Reading* asked, const Buffer* old, bint has_news
 ) noexcept nogil:
     """Delivers the claimed entries to the consumer, then the new ones."""
     cdef size_t position = request.out_bytes
-    cdef int64_t replied = _reply_claimed(request, source, consumer, old)
+    cdef int64_t replied = _reply_claimed(request, source, consumer, asked, old)
     cdef bint claims = _claims(asked, source)
     cdef Cursor cursor
     cdef Entry entry
     cdef const Delivery* delivery
     if has_news:
         open_cursor(&cursor, source.stream, source.group.last_id + 1)
-    while has_news and replied < asked.most and next_entry(&cursor, &entry):
+    while has_news and _takes_more(request, asked, replied) and next_entry(&cursor, &entry):
         cursor.at, cursor.left = _reply_delivered(request, &cursor, &entry, claims, 0, 0), 1
         replied += 1
         advance(source.stream, source.group, entry.id)
@@ -530,6 +595,7 @@ cdef void _deliver(
             delivery = deliver(shadow_of(&source.stream.head), source.group, entry.id, consumer, request.now_ms)
             rewrite_claim(request, &source.key, source.group, delivery)
     request.put_head(position, c"*", replied)
+    _count_entries(request, asked, replied)
     if old.size or not asked.without_ack:
         consumer.active_ms = request.now_ms
 
@@ -547,23 +613,26 @@ cdef const char* _reply_delivered(
     return behind
 
 
-cdef int64_t _reply_claimed(Request request, Source* source, Consumer* consumer, const Buffer* ids) noexcept nogil:
-    """Assigns these pending entries to the consumer and replies with them; returns how many."""
+cdef int64_t _reply_claimed(
+    Request request, Source* source, Consumer* consumer, const Reading* asked, const Buffer* ids
+) noexcept nogil:
+    """Assigns these pending entries to the consumer, as far as MAXSIZE allows, and replies with them; returns how many."""
     cdef Cursor cursor
     cdef Entry entry
     cdef Delivery* delivery
-    cdef size_t nth
-    for nth in range(ids.size // sizeof(StreamId)):
+    cdef size_t nth = 0
+    while nth < ids.size // sizeof(StreamId) and _takes_more(request, asked, nth):
         delivery = <Delivery*> look_up(&source.group.pending, (<const StreamId*> ids.start)[nth])
         find_entry(&cursor, source.stream, delivery.id, &entry)
         _reply_delivered(request, &cursor, &entry, True, max(request.now_ms - delivery.time_ms, 0), delivery.count)
         delivery = hand_over(shadow_of(&source.stream.head), source.group, delivery, consumer, request.now_ms)
         delivery.count += delivery.count < INT64_MAX
         rewrite_claim(request, &source.key, source.group, delivery)
-    return ids.size // sizeof(StreamId)
+        nth += 1
+    return nth
 
 
-cdef void _reply_history(Request request, Source* source, const Consumer* consumer, int64_t most) noexcept nogil:
+cdef void _reply_history(Request request, Source* source, const Consumer* consumer, Reading* asked) noexcept nogil:
     """Replies with the consumer's pending entries. An entry deleted since has null for its fields."""
     cdef size_t position = request.out_bytes
     cdef int64_t replied = 0
@@ -574,7 +643,7 @@ cdef void _reply_history(Request request, Source* source, const Consumer* consum
     cdef StreamId id
     cdef Position here
     seek(&consumer.pending, source.position + 1, &here)
-    while replied < most and here.chunk < consumer.pending.size:
+    while _takes_more(request, asked, replied) and here.chunk < consumer.pending.size:
         id = id_of(entry_at(&consumer.pending, &here))
         if find_entry(&cursor, source.stream, id, &entry):
             reply_entry(request, &cursor, &entry)
@@ -590,6 +659,7 @@ cdef void _reply_history(Request request, Source* source, const Consumer* consum
         replied += 1
         move_on(&consumer.pending, &here)
     request.put_head(position, c"*", replied)
+    _count_entries(request, asked, replied)
     if has_delivered:
         request.changed(&source.key, c"t", b"")
 

@@ -159,6 +159,41 @@ cdef int bitpos(Request request) noexcept nogil:
     return request.reply_integer(position)
 
 
+cdef int bitrangeintarray(Request request) noexcept nogil:
+    cdef int64_t start, end, limit = INT64_MAX, count = 0
+    cdef bint in_bits = False, bit = True
+    cdef int arg = 4
+    cdef Key key
+    cdef Text text
+    cdef size_t position = request.out_bytes
+    if not request.integer(2, &start) or not request.integer(3, &end):
+        return 0
+    while arg < request.argc:
+        if request.arg_is(arg, b"zeros"):
+            bit = False
+        elif request.arg_is(arg, b"limit") and arg + 1 < request.argc:
+            arg += 1
+            if not parse_integer(request.argv[arg], request.sizes[arg], &limit) or limit < 0:
+                return request.reply_error(b"ERR LIMIT must be an integer, and not negative")
+        elif not _in_bits(request, arg, &in_bits):
+            return 0
+        arg += 1
+    cdef int found = read_string(request, &key, 1, &text)
+    if found == FAILED:
+        return 0
+    if found == MISSING or not limit or (start < 0 and end < 0 and start > end):
+        return request.reply_length(c"*", 0)
+    _range(text.size, &start, &end, in_bits)
+    while not request.is_cut and (start := find_bit(<const unsigned char*> text.start, bit, start, end)) >= 0:
+        request.reply_integer(start)
+        count += 1
+        if count == limit:  # the next page can begin only at a whole unit
+            end = start + 1 if in_bits else (start | 7) + 1
+        start += 1
+    request.put_head(position, c"*", count)
+    return 0
+
+
 # EngineHandler strings
 
 
@@ -513,6 +548,10 @@ compiled(
 compiled(
     engine_handler(bitpos), b"BITPOS", "Returns the position of the first set or clear bit in a string, or in a range of it.",
     arity=-3, since="2.8.7", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(N)", **OF_BITMAPS,
+)
+compiled(
+    engine_handler(bitrangeintarray), b"BITRANGEINTARRAY", "Returns the positions of the set or clear bits in a range of a string.",
+    arity=-4, since="8.12.0", flags=READONLY, keys=[key_at(1, RO | ACCESS)], complexity="O(N)", **OF_BITMAPS,
 )
 compiled(
     engine_handler(bitop), b"BITOP", "Combines strings bit by bit, stores the result in a key and returns its length in bytes.",

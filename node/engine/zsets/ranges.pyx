@@ -64,7 +64,7 @@ cdef bint _read_score(Request request, int arg, double* score, bint* is_open) no
     return False
 
 
-cdef bint _read_scores(Request request, int low, int high, ScoreRange* scores) noexcept nogil:
+cdef bint read_scores(Request request, int low, int high, ScoreRange* scores) noexcept nogil:
     """Parses two score bounds; `(` makes a bound exclusive. False if the request is refused."""
     return _read_score(request, low, &scores.low, &scores.low_open) and _read_score(
         request, high, &scores.high, &scores.high_open
@@ -133,7 +133,7 @@ cdef bint _read_range(Request request, int low, Range* wanted, bint stores) noex
     if wanted.reverse:
         low, high = high, low
     if wanted.by == BY_SCORE:
-        return _read_scores(request, low, high, &wanted.scores)
+        return read_scores(request, low, high, &wanted.scores)
     return _read_members(request, low, high, &wanted.members)
 
 
@@ -274,7 +274,7 @@ cdef bint _read_simple(Request request, int by, Range* wanted) noexcept nogil:
     if by == BY_RANK:
         return request.integer(2, &wanted.first) and request.integer(3, &wanted.last)
     if by == BY_SCORE:
-        return _read_scores(request, 2, 3, &wanted.scores)
+        return read_scores(request, 2, 3, &wanted.scores)
     return _read_members(request, 2, 3, &wanted.members)
 
 

@@ -1,4 +1,4 @@
-"""LMOVEM, which no peer has yet, against a model."""
+"""LMOVEM and BLMOVEM, which no peer has yet, against a model."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import random
 from typing import Any
 
 import pytest
+
+from transcripts import parsed
 
 
 def move(
@@ -63,4 +65,38 @@ def test_a_refused_request_moves_nothing(client: Any, arguments: str, error: str
     client.call("RPUSH", "k", "a")
     client.call("SET", "text", "v")
     assert client.error("LMOVEM", *arguments.split()).startswith(error)
+    assert client.call("LRANGE", "k", 0, -1) == [b"a"]
+
+
+def test_a_blocked_move_takes_what_there_is(client: Any, new_client: Any, replica: Any) -> None:
+    mover = new_client()
+    assert mover.raw("BLMOVEM", "k", "to", "LEFT", "LEFT", 0, "COUNT", 5, "OBO") is None
+    client.call("RPUSH", "k", "a", "b")
+    assert parsed(mover.transport.sent) == [b"b", b"a"]
+    for each in (client, replica):
+        assert (each.call("EXISTS", "k"), each.call("LRANGE", "to", 0, -1)) == (0, [b"b", b"a"])
+
+
+def test_a_waiter_for_an_exact_number_keeps_its_place_and_delays_nobody(client: Any, new_client: Any) -> None:
+    three, two, one, last = waiters = [new_client() for _ in range(4)]
+    three.raw("BLMOVEM", "k", "to", "LEFT", "RIGHT", 0, "EXACTLY", 3, "BULK")
+    two.raw("BLMOVEM", "k", "to", "LEFT", "RIGHT", 0, "EXACTLY", 2, "BULK")
+    one.raw("BLPOP", "k", 0)
+    last.raw("BLPOP", "k", 0)
+    served = []
+    for elements in ("a", "bc", "def"):
+        client.call("RPUSH", "k", *elements)
+        served.append([bool(each.transport.sent) for each in waiters].count(True))
+    assert served == [1, 2, 3]
+    assert parsed(one.transport.sent) == [b"k", b"a"]
+    assert parsed(two.transport.sent) == [b"b", b"c"]
+    assert parsed(three.transport.sent) == [b"d", b"e", b"f"]
+
+
+def test_a_transaction_does_not_wait_for_more_elements(client: Any) -> None:
+    client.call("RPUSH", "k", "a")
+    client.call("MULTI")
+    client.call("BLMOVEM", "k", "to", "LEFT", "LEFT", 0, "EXACTLY", 2, "OBO")
+    assert client.raw("EXEC") == b"*1\r\n*-1\r\n"
+    assert "negative" in client.error("BLMOVEM", "k", "to", "LEFT", "LEFT", -1)
     assert client.call("LRANGE", "k", 0, -1) == [b"a"]
