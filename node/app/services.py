@@ -37,6 +37,7 @@ from node.dispatch.checks import Checks
 from node.dispatch.deps import CheckDeps
 from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.effects import Effects
+from node.dispatch.fieldsets import Fieldsets
 from node.dispatch.notifications import Notifications
 from node.dispatch.observers import Observers
 from node.dispatch.propagation import TO_FILES, PropagationLog
@@ -695,6 +696,7 @@ class Services:
             self.scripting,
             self.pubsub,
             self.tracking,
+            Fieldsets(self.clients),
             self.key_sizes,
             self.long_replies,
             self.clients,

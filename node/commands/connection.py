@@ -12,6 +12,7 @@ from node.client.lines import LINK_NAME
 from node.commands.identity import WRONGPASS, checked_name
 from node.config.config import Config
 from node.config.limits import argument_limit
+from node.dispatch.fieldsets import Fieldsets
 from node.dispatch.pubsub import PubSub
 from node.dispatch.tracking import Tracking
 from node.modules.service import Modules
@@ -46,7 +47,7 @@ def quit_(client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"RESET", arity=1, group="connection", since="6.2.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, Config, PubSub, Monitors, Tracking), route=Route.SESSION,
+    complexity="O(1)", needs=(Acl, Config, PubSub, Monitors, Tracking, Fieldsets), route=Route.SESSION,
     traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS,
 )  # fmt: skip
 def reset(
@@ -55,6 +56,7 @@ def reset(
     pubsub: PubSub,
     monitors: Monitors,
     tracking: Tracking,
+    fieldsets: Fieldsets,
     client: Client,
     _argv: list[bytes],
 ) -> bytes:
@@ -65,6 +67,7 @@ def reset(
     pubsub.forget(client)
     monitors.remove(client)
     tracking.disable(client)
+    fieldsets.discard_all(client)
     client.db = client.databases[0]
     client.speak(RESP2)
     client.name = b""

@@ -22,6 +22,7 @@ from node.base.state cimport (
 )
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
+from node.dispatch.fieldsets cimport attach_fields, import_hash
 from node.dispatch.memory_limit cimport RESTORES, incoming_bytes, is_eviction_due, may_evict, set_eviction_due
 from node.dispatch.reservations cimport reserves_for_writing
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
@@ -100,6 +101,8 @@ cdef class Checks:
         if call.client.proxy is not None:
             if _is_barred_by_subscription(call):
                 return _reject_for_subscriber(call)
+            if call.command.server_handler == <void*> import_hash and not attach_fields(call):
+                return REJECTED
             if (verdict := (<Forwarder> call.client.proxy).admit(call)) != ADMITTED:
                 return ADMITTED if verdict == QUEUED else verdict
         elif call.client.origin_id and call.command.route == SUBSCRIPTION:

@@ -42,12 +42,17 @@ CONVERTED = {
     "bitop DIFF": "SET @ old EX 1000; BITOP DIFF @ {b}s1 {b}s2",
     "bitop DIFF1": "SET @ old; BITOP DIFF1 @ {b}none {b}none",
     "bitop ONE": "SETRANGE @ 100000 x; BITOP ONE @ @ {b}s2",
+    "blmovem": "RPUSH @ a b c; BLMOVEM @ @to RIGHT LEFT 0 EXACTLY 2 BULK",
+    "bzmove": "ZADD @ 1 a 2 b 0.1 c; BZMOVE @ @to MAX 0 COUNT 2",
     "delex": "SET @ v; DELEX @ IFEQ v",
     "delifeq": "SET @ v; DELIFEQ @ v",
     "geosearchstore BYPOLYGON": (
         f"SET @ old EX 1000; GEOSEARCHSTORE @ {{b}}geo {POLYGON}; "
         f"GEOSEARCHSTORE @far {{b}}geo {POLYGON} STOREDIST; "
         f"SET @empty old; GEOSEARCHSTORE @empty {{b}}none {POLYGON}"
+    ),
+    "himport|set": (
+        "HIMPORT PREPARE s f g; HSET @ old v; EXPIRE @ 1000; HIMPORT SET @ s 1 2; HIMPORT SET @new s 3 4"
     ),
     "hsetex NX": "HSETEX @ NX FIELDS 1 f v",
     "hsetex XX": "HSET @ f v; HSETEX @ XX FIELDS 1 f w",
@@ -70,6 +75,8 @@ CONVERTED = {
     "xidmprecord": f"{STREAM}; XIDMPRECORD @ p 1 2-1",
     "xnack": f"{STREAM}; XNACK @ g FAIL IDS 1 2-1",
     "xreadgroup CLAIM": f"{STREAM}; XREADGROUP GROUP g other CLAIM 0 STREAMS @ >",
+    "xreadgroup MAXCOUNT": f"{STREAM}; XGROUP SETID @ g 0; XREADGROUP GROUP g d MAXCOUNT 2 STREAMS @ >",
+    "xreadgroup MAXSIZE": f"{STREAM}; XGROUP SETID @ g 0; XREADGROUP GROUP g d MAXSIZE 1 STREAMS @ >",
     "xtrim ACKED": f"{ACKED}; XTRIM @ MAXLEN 1 ACKED",
     "xtrim DELREF": f"{STREAM}; XTRIM @ MAXLEN 1 DELREF",
     "xtrim KEEPREF": f"{STREAM}; XTRIM @ MAXLEN 1 KEEPREF",
@@ -77,6 +84,8 @@ CONVERTED = {
         "ZINTERSTORE @ 2 {b}z1 {b}z2 AGGREGATE COUNT AGGREGATE MAX; "
         "ZINTERSTORE @ 3 @ {b}z1 {b}z2 WEIGHTS 1 0.1 inf AGGREGATE COUNT"
     ),
+    "zmove": "ZADD @ 1 a 2 b 3 c inf d; ZADD @to 9 b; ZMOVE @ @to BYSCORE (1 inf; ZMOVE @ @last MIN",
+    "zmovemember": "ZADD @ 1 a 2 b 3 c; ZADD @to 9 b; ZMOVEMEMBER @ @to NX MEMBERS 3 c b none",
     "zunionstore COUNT": (
         "ZADD @ " + " ".join(f"{n} m{n}" for n in range(3000)) + "; ZUNIONSTORE @ 2 @ {b}z2 AGGREGATE COUNT"
     ),

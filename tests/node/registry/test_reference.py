@@ -19,6 +19,7 @@ DELIBERATE: dict[tuple[str, str], str] = {
     ("cluster|replicate", "arity"): "Valkey has REPLICATE NO ONE",
     ("cluster|migrateslots", "arity"): "Valkey takes fewer words and answers that they are too few",
     ("cluster|cancelslotmigrations", "arity"): "ALL may be said, to be sure what is meant",
+    ("sismember", "arity"): "Valkey 9.2 has XX",
 }
 _VECTORS = (
     "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange",
@@ -33,6 +34,8 @@ DELIBERATE |= {
 """(command, field) → why it differs here."""
 NOT_RECORDED = {"ft.hybrid", "lmovem", "sdiffcard", "sunioncard"}
 NOT_RECORDED |= {"ft.aliaslist", "ts.nrange", "ts.nrevrange", "ts.querylabels", "ts.read"}
+NOT_RECORDED |= {"bitrangeintarray", "blmovem", "bzmove", "zmove", "zmovemember", "himport"}
+NOT_RECORDED |= {f"himport|{name}" for name in ("discard", "discardall", "help", "prepare", "set")}
 """Newer than the reference."""
 OUR_OWN = {
     "_coverage",

@@ -20,6 +20,9 @@ AGAINST_THEIR_TIPS = {
     b"PING": "a health check must not wait for a shard",
     b"CLIENT|SETNAME": "the client has only one connection",
     b"CLIENT|SETINFO": "the client has only one connection",
+    b"HIMPORT|PREPARE": "fieldsets stay at the client's node",
+    b"HIMPORT|DISCARD": "fieldsets stay at the client's node",
+    b"HIMPORT|DISCARDALL": "fieldsets stay at the client's node",
     b"MSETEX": "its conditions cover all keys, so it cannot be split",
     b"JSON.MGET": "Redis gives it no tip, but it is split like MGET",
 }
