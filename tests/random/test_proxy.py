@@ -29,6 +29,11 @@ NOT_COMPARED = DIFFERENT | {b"EVAL", b"EVAL_RO", b"SORT", b"SORT_RO"}
 OF_INDEXES = re.compile(rb"FT\.(?!SUG)")  # they exist only in database 0
 
 
+def queues_fieldset(step: list[list[bytes]]) -> bool:
+    """A proxy port refuses to change a fieldset in a transaction."""
+    return step[0] == [b"MULTI"] and any(each[0] == b"HIMPORT" and each[1:2] != [b"SET"] for each in step)
+
+
 def start(servers: Servers, proxy_port: int, workers: str) -> tuple[Wire, Wire]:
     """Connects to the proxy port and to the ordinary port of a node without slots, in a new cluster."""
     cluster = servers.cluster(IN_CLUSTER)
@@ -50,6 +55,7 @@ def test_replies_equal_those_of_the_owner(
         steps = islice(Generator(seed, for_redis=True, with_modules=True).steps(), STEPS_PER_SEED)
         steps = [step for step in steps if not any(unwrapped(each)[0].upper() in DIFFERENT for each in step)]
         steps = [step for step in steps if not any(map(OF_INDEXES.match, chain(*step)))]
+        steps = [step for step in steps if not queues_fieldset(step)]
         for wire in (proxied, direct):
             for request in ([b"HELLO", b"%d" % (2 + seed % 2)], [b"SELECT", b"1"], [b"FLUSHALL"]):
                 wire.call(*request)

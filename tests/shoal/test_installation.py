@@ -28,7 +28,7 @@ INSTALL = (ROOT / "tools/build/install", "--no-compile")
 CONSTRAINTS = ("--constraint", ROOT / "constraints.txt")
 SO = sysconfig.get_config_var("EXT_SUFFIX")
 PACKAGES = ("celery==5.7.0", "django==5.2.20", "redis", "rq==3.1.0")
-NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
+NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0", "redis@6.4.0")
 SEARCH_PACKAGES = {  # by file of scenarios; they need different releases of RedisVL
     "search_scenarios.py": (
         "redisvl==0.30.0", "redis==8.2.1", "redis-om==1.2.0", "langchain-core==1.9.6",
@@ -258,6 +258,7 @@ def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path:
         cwd=project,
     )
     assert "6 passed" in run(scratch / "pytest", "scenarios.py", cwd=project)
+    assert "8 passed" in run(scratch / "pytest", "command_scenarios.py", cwd=project)
 
 
 @pytest.mark.slow

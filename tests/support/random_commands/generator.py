@@ -16,7 +16,6 @@ from random_commands.settings import THRESHOLDS
 from random_commands.table import (
     FAMILIES,
     GENERIC,
-    MODULE_FAMILIES,
     SERVER,
     SHARED_FAMILIES,
     Command,
@@ -45,8 +44,8 @@ class Generator:
     Every key starts with `prefix`, such as a hash tag. If `deterministic`, no effect depends on a clock or on
     a server's random choice, so two servers stay equal, but for the milliseconds of relative times. With
     `for_redis` there are only requests that Redis 8.8 knows and runs alike; `with_modules` adds those of
-    its modules, for comparing two of our nodes. Requests include SELECT, HELLO, FLUSHALL and CONFIG SET of
-    the thresholds.
+    its modules and those that it lacks, for comparing two of our nodes. Requests include SELECT, HELLO,
+    FLUSHALL and CONFIG SET of the thresholds.
     """
 
     def __init__(
@@ -60,12 +59,7 @@ class Generator:
     ) -> None:
         self._values = values = Values(seed, prefix, deterministic)
         self._for_redis = for_redis
-        self._commands = commands(for_redis)
-        if with_modules:
-            of_modules = {
-                title: each for title, each in commands(False).items() if each.group in MODULE_FAMILIES
-            }
-            self._commands = self._commands | of_modules
+        self._commands = commands(for_redis and not with_modules)
         rng = values.rng
         families = list(SHARED_FAMILIES if for_redis and not with_modules else FAMILIES)
         first = families[seed % len(families)]

@@ -11,7 +11,7 @@ from random_commands.values import Source, Values
 Writer = Callable[[Values, list[bytes]], None]
 """Appends arguments to a request."""
 
-_ANNOUNCING = frozenset(("numkeys", "numfields", "numids", "num-vertices", "numranges"))
+_ANNOUNCING = frozenset(("numkeys", "numfields", "numids", "nummembers", "num-vertices", "numranges"))
 """These say how often the next repeatable argument is repeated."""
 
 

@@ -75,6 +75,11 @@ def _msetex(request: list[bytes]) -> bool:
     return any(len(time) < 5 for time in _following(request, b"EXAT", b"PXAT"))
 
 
+def _sismember(request: list[bytes]) -> bool:
+    """It takes Valkey's XX, so a further argument is refused only when it runs."""
+    return len(request) > 3
+
+
 def _sort(request: list[bytes]) -> bool:
     """The order of elements with equal weights is undefined if the weights are compared as text."""
     return b"ALPHA" in request and any(b"*" in pattern for pattern in _following(request, b"BY"))
@@ -116,6 +121,7 @@ _TESTS: dict[str, Test] = {
     "restore": _restore,
     "restore-asking": _restore,
     "set": _set,
+    "sismember": _sismember,
     "sort": _sort,
     "sort_ro": _sort,
     "vadd": _vadd,

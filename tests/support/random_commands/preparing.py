@@ -15,6 +15,8 @@ def prepared(values: Values, title: str, request: list[bytes]) -> list[list[byte
         return [[b"MSET", request[1], one, request[2], other], request]
     if title.startswith("ft.") and values.random() < 0.5:
         return [writing_of_document(values), request]
+    if title == "himport|set" and len(request) > 4 and values.random() < 0.7:
+        return [[b"HIMPORT", b"PREPARE", request[3], *(values.element() for _ in request[4:])], request]
     if not values.deterministic:
         return [request]
     if title == "spop" and len(request) == 2:

@@ -40,18 +40,30 @@ GENERIC = "generic"
 SERVER = "server"
 _MOVED = {
     GENERIC: "dbsize echo flushall flushdb memory|usage ping restore-asking select swapdb unwatch watch",
-    SERVER: "ft._merge ft.config ft.cursor ft.profile object|help wait waitaof xgroup|help xinfo|help",
+    SERVER: "ft._merge ft.config ft.cursor ft.profile himport|help object|help wait waitaof xgroup|help "
+    "xinfo|help",
 }
 
 NOT_IN_REDIS = {
+    "bitrangeintarray": (),
+    "blmovem": (),
+    "bzmove": (),
     "delifeq": (),
     "geosearch": ("polygon",),
     "geosearchstore": ("polygon",),
+    "himport|discard": (),
+    "himport|discardall": (),
+    "himport|prepare": (),
+    "himport|set": (),
     "hsetex": ("key-condition",),
     "lmovem": (),
     "sdiffcard": (),
+    "sismember": ("xx",),
     "sunioncard": (),
-    "xread": ("maxcount",),
+    "xread": ("maxcount", "maxsize"),
+    "xreadgroup": ("maxcount", "maxsize"),
+    "zmove": (),
+    "zmovemember": (),
     "zscan": ("noscores",),
 }
 """Data commands that Redis 8.8 lacks, or their arguments that it lacks."""

@@ -235,6 +235,15 @@ def login_outlives_password(server: Single):
 
 
 @probe
+def fieldsets(server: Single):
+    client = server.connect(("HIMPORT", "PREPARE", "pair", "a", "b"))
+    imports = [("HIMPORT", "SET", key, "pair", 1, 2) for key in server.keys]
+    before = client.exchange(*(("DEL", key) for key in server.keys), *imports)[len(imports) :]
+    server.fail_over()
+    return before, client.exchange(*imports, *(("HGETALL", key) for key in server.keys))
+
+
+@probe
 def client_list(server: Single):
     pool = server.pool(("CLIENT", "SETNAME", "listed"))
     ids = [client.call("CLIENT", "ID") for client in pool]
