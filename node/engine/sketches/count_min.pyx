@@ -61,10 +61,19 @@ cdef int _create(Request request, double width, uint64_t depth) noexcept nogil:
     return create(request, &key, &sketch.base, b"cms.init")
 
 
+cdef bint _has_no_options(Request request, const char* wrong_count) noexcept nogil:
+    if request.argc > 4 and request.arg_is(4, b"cell_size"):
+        request.reply_error(b"CMS: CELL_SIZE is not supported")
+    elif request.argc > 4:
+        request.reply_error(wrong_count)
+    return request.argc == 4
+
+
 cdef int cms_initbydim(Request request) noexcept nogil:
     cdef uint64_t width, depth
     if (
-        integer_in(request, 2, 1, INT64_MAX, &width, b"CMS: invalid width", NULL)
+        _has_no_options(request, b"ERR wrong number of arguments for 'cms.initbydim' command")
+        and integer_in(request, 2, 1, INT64_MAX, &width, b"CMS: invalid width", NULL)
         and integer_in(request, 3, 1, DEPTH_MAX, &depth, b"CMS: invalid depth", NULL)
     ):
         _create(request, width, depth)
@@ -73,6 +82,8 @@ cdef int cms_initbydim(Request request) noexcept nogil:
 
 cdef int cms_initbyprob(Request request) noexcept nogil:
     cdef double error, probability
+    if not _has_no_options(request, b"ERR wrong number of arguments for 'cms.initbyprob' command"):
+        return 0
     if not fraction(request, 2, &error):
         return request.reply_error(b"CMS: invalid overestimation value")
     if not fraction(request, 3, &probability) or -log2(probability) > <double> DEPTH_MAX:
@@ -218,8 +229,8 @@ cdef int cms_merge(Request request) noexcept nogil:
 
 cdef const char* EACH = b"O(N*D), N: items, D: depth"
 cdef const char* ALL = b"O(N), N: counters"
-declare(cms_initbydim, b"CMS.INITBYDIM", 4, INSERTS | SLOW, ALL, b"Creates a count-min sketch of a given width and depth.")
-declare(cms_initbyprob, b"CMS.INITBYPROB", 4, INSERTS | SLOW, ALL, b"Creates a count-min sketch for a given error.")
+declare(cms_initbydim, b"CMS.INITBYDIM", -4, INSERTS | SLOW, ALL, b"Creates a count-min sketch of a given width and depth.")
+declare(cms_initbyprob, b"CMS.INITBYPROB", -4, INSERTS | SLOW, ALL, b"Creates a count-min sketch for a given error.")
 declare(cms_incrby, b"CMS.INCRBY", -4, UPDATES, EACH, b"Increases the counts of items in a count-min sketch.")
 declare(cms_query, b"CMS.QUERY", -3, READS, EACH, b"Returns the estimated counts of items in a count-min sketch.")
 declare(cms_info, b"CMS.INFO", 2, READS, b"O(1)", b"Returns the width, depth and total count of a count-min sketch.")

@@ -14,7 +14,7 @@ load_all()
 SERVED = [Command(spec, None) for spec in DECLARED if spec.handler is not None]
 UNDESCRIBED = {b"command", b"debug", b"quit", b"replconf"}
 """Redis 7.2 and Valkey do not describe theirs either."""
-OPEN_ENDED = {b"psync"}
+OPEN_ENDED = {b"psync", b"cms.initbydim", b"cms.initbyprob"}  # these two refuse CELL_SIZE by name
 """More arguments than are described are allowed."""
 LENIENT = {b"hotkeys|start"}
 """Redis lets fewer arguments pass than it needs, and says which are missing."""
