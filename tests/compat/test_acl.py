@@ -155,7 +155,7 @@ RULES = {
         ACL DRYRUN u get
         ACL DRYRUN u get a b
         ACL DRYRUN default get k
-        * ACL CAT bitmap
+        * ACL CAT geo
         ACL CAT nosuch
         ACL CAT a b
         ACL GENPASS 0
