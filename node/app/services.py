@@ -610,6 +610,11 @@ class Services:
         self.acceptor.admission = self.admission
         self.server = Server(self.context, admission=self.admission, acl=self.acl, tls=self.tls)
         has_proxy = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
+        if has_proxy and self.cluster is not None and self.table.current_name(b"HELLO") is None:
+            raise CannotStartError(
+                "A proxy port needs HELLO to reach the other nodes, but rename-command disables it. "
+                "Give it a secret name instead, the same on all nodes."
+            )
         self.proxy = self._make_proxy(self.cluster) if has_proxy and self.cluster is not None else None
         if self.proxy is not None:
             self.server.add_proxy_ports(partial(self.proxy.adopt, server_deps()))

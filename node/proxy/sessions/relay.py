@@ -73,13 +73,12 @@ class Relays:
         return any(relay.rounds for relay in self._by_user.values())
 
     def subscribe(self, kind: Kind, names: list[bytes], hold: Callable[[], Place]) -> None:
-        """Repeats the current request. `hold` gives a place before its reply. Raises CommandError."""
+        """Repeats the current request. `hold` gives a place before its reply."""
         user, new = self._client.user, {(kind, name) for name in names if _is_relayed(kind, name)}
         for relay in self._by_user.values():
             new = new.difference(relay.wanted)
         if new:
             if user not in self._by_user:
-                self._deps.links.requests.require(b"HELLO")
                 self._by_user[user] = _Relay(self._client, self._deps)
             self._by_user[user].change(new, True, hold)
 

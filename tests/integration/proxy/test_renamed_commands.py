@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.slots import key_slot
+from shoal import testing
 from waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -62,7 +63,7 @@ def test_a_disabled_command_is_named_in_the_error(start_cluster):
     wait_until(lambda: not cluster.admins[3].info("keyspace"), "the replica deletes the keys that have moved")
 
 
-def test_a_subscription_is_refused_if_links_cannot_log_in(start_cluster):
-    client = start_cluster("--rename-command", 'HELLO ""').connect(0)
-    refusal = "-ERR Links to other nodes need HELLO (disabled by rename-command)"
-    assert client.pipeline(("GET", "c"), ("SSUBSCRIBE", "c"), ("PSUBSCRIBE", "*")) == [refusal] * 3
+def test_a_proxy_port_without_hello_is_refused_at_the_start(free_port):
+    config = {"rename-command": 'HELLO ""', "cluster-proxy-port": free_port()}
+    with pytest.raises(Exception, match="A proxy port needs HELLO"), testing.Cluster(1, 0, config=config):
+        pass
