@@ -8,7 +8,7 @@ CHECK_EVERY_BYTES of them.
 Once memory is short, the total may still grow by GRACE_BYTES, so clients that read promptly go on. Beyond that there is no
 *room*: reads get an error and subscribers are disconnected, but a write that has run keeps its reply. With less than
 LAST_BYTES free, memory is *exhausted*: clients that do not read, or whose pipelines must wait, are disconnected too. Requests
-that may both write and have a long reply are refused before they run.
+that may both write and have a long reply are refused before they run. An error replaces such a reply only if it has to pass a link.
 
 Workers share the figures without a lock; they are estimates.
 """

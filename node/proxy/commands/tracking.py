@@ -17,7 +17,7 @@ from node.resp.encode import OK, ONE
 
 _UNKNOWN_COMMAND = b"-ERR unknown command"
 _NO_PUSHES = (
-    b"ERR On a proxy port, REDIRECT in RESP2 needs a newer Shoal on every primary. Upgrade %b, or use RESP3."
+    b"ERR On a proxy port, REDIRECT in RESP2 needs Shoal 0.12 on every primary. Upgrade %b, or use RESP3."
 )
 
 
