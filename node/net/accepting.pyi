@@ -1,5 +1,5 @@
+import socket as sockets
 from collections.abc import Callable
-from socket import socket
 
 from node.client.client import Client
 from node.dataset.changes import Changes
@@ -12,10 +12,10 @@ AT_MAX_CLIENTS: bytes
 PROTECTED: bytes
 
 class Accepting:
-    socket: socket
+    socket: sockets.socket
     def __init__(
         self,
-        socket: socket,
+        socket: sockets.socket,
         only_address: bytes | None,
         accepted: Callable[[int, bytes, bytes], object],
         accepts_per_turn: Callable[[], int],

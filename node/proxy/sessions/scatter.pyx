@@ -208,7 +208,6 @@ cdef class Scatter:
     def _run_isolated(self, list parts):
         """Makes one attempt. Returns False if nothing has changed, and it may be repeated."""
         cdef Py_ssize_t at
-        cdef Part part
         cdef int64_t since_ns = now_ns()
         cdef Reserving attempt
         _sort_by_node(parts, self._session._owners.node_ids())

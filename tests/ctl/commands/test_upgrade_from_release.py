@@ -68,6 +68,8 @@ def writing(clients: dict[str, Any]) -> Iterator[dict[str, list[int]]]:
                 with suppress(RedisError, RedisClusterException):  # its connection ends with its node
                     client.hset(f"{name}:{number}", "n", number)
                     acknowledged[name].append(number)
+                    latest = [f"{name}:{each}" for each in acknowledged[name][-5:]]
+                    assert client.exists(*latest) == len(latest), "across shards of both versions"
 
     def wait_for_more() -> None:
         before = {name: len(numbers) for name, numbers in acknowledged.items()}

@@ -65,5 +65,8 @@ def test_a_disabled_command_is_named_in_the_error(start_cluster):
 
 def test_a_proxy_port_without_hello_is_refused_at_the_start(free_port):
     config = {"rename-command": 'HELLO ""', "cluster-proxy-port": free_port()}
-    with pytest.raises(Exception, match="A proxy port needs HELLO"), testing.Cluster(1, 0, config=config):
+    with (
+        pytest.raises(testing.Error, match="A proxy port needs HELLO"),
+        testing.Cluster(shards=1, config=config),
+    ):
         pass

@@ -10,7 +10,7 @@ from node.net.streams import CloseCode
 from node.proxy.peers.login import Login
 from peers import Peer
 
-OPEN, DATA, CREDIT, END, CLOSE = range(5)
+OPEN, DATA, CREDIT, END, CLOSE, SIGNAL = range(6)
 
 
 def frame(kind, content, index=0, serial=1):
@@ -42,6 +42,13 @@ def test_frames_for_a_closed_stream_do_not_reach_its_successor(peer):
     peer.send(opening(peer) + frame(CLOSE, 0) + opening(peer, serial=2))
     peer.send(frame(DATA, b"QUIT\r\n") + frame(CLOSE, 0) + frame(DATA, b"PING\r\n", serial=2))
     assert peer.received() == frame(DATA, b"+PONG\r\n", serial=2)
+
+
+@pytest.mark.parametrize("knows_signals", [False, True])
+def test_a_wait_is_signalled_only_to_a_node_that_knows_signals(peer, client, knows_signals):
+    client.call("CLIENT", "PAUSE", 600_000, "WRITE")
+    peer.send(frame(SIGNAL, 0, serial=0) * knows_signals + opening(peer) + frame(DATA, b"SET key 1\r\n"))
+    assert peer.received() == frame(SIGNAL, 0) * knows_signals
 
 
 def test_a_refused_stream_runs_nothing(peer, client):

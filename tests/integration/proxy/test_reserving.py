@@ -1,0 +1,105 @@
+"""All owners are asked for their reservations at once, and a read is answered as it is reserved."""
+
+from __future__ import annotations
+
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from waiting import wait_until
+
+from .conftest import running
+from .test_transactions import INCREMENTS, KEYS, ON, calls, in_order, transaction
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(free_port):
+    with running(free_port, *ON) as cluster:
+        yield cluster
+
+
+def test_later_owners_are_released_while_an_earlier_one_waits(cluster):
+    first, *later = in_order(cluster)
+    client = cluster.connect(3, ("MSET", "a", 0, "b", 0, "c", 0), ("MGET", *KEYS))
+    before = {number: calls(cluster.admins[number], "discard") for number in later}
+    cluster.admins[first].ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    client.post(*INCREMENTS)
+    for number in later:
+        wait_until(lambda number=number: calls(cluster.admins[number], "discard") > before[number])
+        assert cluster.admins[number].ask("INCRBY", KEYS[number], 10) == 10
+    cluster.admins[first].ask("CLIENT", "UNPAUSE")
+    assert sorted([client.next() for _ in INCREMENTS][-1]) == [1, 11, 11]
+
+
+def read_with_a_hanging_owner(cluster):
+    """Returns a client whose MGET the owner of "b" has answered, while that of "a" hangs."""
+    client = cluster.connect(3, ("MSET", "a", 1, "b", 1))
+    before = calls(cluster.admins[0], "mget")
+    cluster.nodes[2].pause()
+    client.post(("MGET", "a", "b"))
+    wait_until(lambda: calls(cluster.admins[0], "mget") > before)
+    return client
+
+
+def test_a_read_that_outlasts_its_reservation_is_repeated(cluster):
+    client = read_with_a_hanging_owner(cluster)
+    assert cluster.admins[0].ask("SET", "b", 2) == b"OK"
+    cluster.nodes[2].resume()
+    assert client.next() == [b"1", b"2"]
+
+
+def test_the_read_of_a_dead_coordinator_ends_by_itself(start_cluster):
+    cluster = start_cluster(*ON)
+    read_with_a_hanging_owner(cluster)
+    cluster.nodes[3].kill()
+    cluster.nodes[2].resume()
+    assert cluster.connect(0).ask("MSET", "a", 2, "b", 2) == b"OK"
+
+
+def test_a_durable_owner_is_read_in_two_phases(start_cluster):
+    """Its first answer is not used, and the client does not try again."""
+    cluster = start_cluster(*ON)
+    owner = cluster.admins[1]
+    cluster.connect(0, ("MSET", "b", 1, "c", 2))
+    owner.ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1)
+
+    def runs_of_three_reads():
+        before = calls(owner, "mget")
+        assert cluster.connect(0).pipeline(*[("MGET", "b", "c")] * 3) == [[b"1", b"2"]] * 3
+        return calls(owner, "mget") - before
+
+    wait_until(lambda: runs_of_three_reads() == 4, "the shard is durable, and has to refuse no read")
+
+
+@pytest.mark.parametrize("workers", ["1", "3"])
+def test_transfers_between_hot_keys_keep_their_total_and_all_finish(start_cluster, workers):
+    """A circle of waits would last for a lease, which is longer than a client waits."""
+    cluster, accounts = start_cluster(*ON, "--worker-threads", workers), [*KEYS, "{a}2", "d"]
+
+    def work(number):
+        client, chance = clients[number], random.Random(number)
+        for _ in range(150):
+            source, target = chance.sample(accounts, 2)
+            assert len(client.pipeline(*transaction(f"DECRBY {source} 7", f"INCRBY {target} 7"))[-1]) == 2
+            order = chance.sample(accounts, len(accounts))
+            assert sum(map(int, client.ask("MGET", *order))) == 0
+            assert sum(map(int, client.pipeline(*transaction(*[("GET", key) for key in order]))[-1])) == 0
+            assert isinstance(client.ask("INCRBY", source, 0), int)
+
+    clients = [cluster.connect(number % 4) for number in range(8)]
+    clients[0].ask("MSET", *[each for key in accounts for each in (key, 0)])
+    with ThreadPoolExecutor(len(clients)) as pool:
+        list(pool.map(work, range(len(clients))))
+
+
+def test_reservations_stop_no_worker(start_cluster):
+    cluster = start_cluster(*ON, "--worker-threads", "3")
+    client, owner = cluster.connect(3, *INCREMENTS), cluster.admins[0]
+    owner.ask("CONFIG", "RESETSTAT")
+    client.pipeline(*[*INCREMENTS, ("MGET", *KEYS)] * 20)
+    stops = owner.info("threads")
+    assert stops["exclusive_usec_mode"] == "0"
+    assert "exclusive_cmd_exec" not in stops
