@@ -72,7 +72,9 @@ _COMMANDS = {
     _on_primaries(_union): "keys",
     _on_primaries(_random): "randomkey",
     _on_primaries(_MIN): "script|exists wait waitaof",
-    _on_primaries(_first): "flushall flushdb function|delete function|flush function|load function|restore",
+    _on_primaries(_first): """
+        flushall flushdb function|delete function|flush function|load function|restore
+        himport|discard himport|discardall himport|prepare""",
     _on_primaries(is_uniform=True): "function|kill script|kill",
     _on_primaries(): "info",
     _on_all_nodes(_union): "pubsub|channels pubsub|shardchannels",
