@@ -97,7 +97,7 @@ cdef class ClientTable:
         """Ends the client's block as its timeout does."""
         outcome = client.blocked.timed_out()
         if isinstance(outcome, list):
-            client.holds_reply, client.blocked_access = False, NO_ACCESS
+            client.asking = True  # it has been admitted here, perhaps while the slot is being imported
             self.retry_as(client, outcome)
         else:
             self.unblock(client, outcome)
@@ -120,7 +120,7 @@ cdef class ClientTable:
 
     def retry_as(self, Client client not None, list argv not None):
         """Ends the client's block, and runs `argv` in place of its request."""
-        client.postponed = argv
+        client.postponed, client.holds_reply, client.blocked_access = argv, False, NO_ACCESS
         self.stop_block(client)
         client.resume()
 

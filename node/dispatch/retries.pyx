@@ -8,14 +8,14 @@ cimport cython
 from cpython.object cimport PyObject
 from libc.string cimport memcmp
 
-from node.base.borrowed cimport raise_pending
+from node.base.borrowed cimport bytearray_data, raise_pending
 from node.base.parallel cimport add_count, assert_node_locked, is_parallel, worker_count
 from node.base.state cimport PAUSED
 from node.client.output_room cimport SHORT_OUTPUT_BYTES, has_output_room
 from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
 from node.dispatch.blocking cimport make_ready, next_ready
-from node.dispatch.checks cimport ADMITTED
+from node.dispatch.checks cimport ADMITTED, SERVED
 from node.engine.core.buffer cimport Buffer, append, clear, close
 from node.engine.request cimport Key, Request
 from node.engine.streams.reading cimport read_as_group
@@ -122,6 +122,10 @@ cdef class Retries:
         waiter.load_retry(call, key)
         if is_parallel and not self._lock_set.try_keys(call):
             return self._leave_to_main(call.client, key)
+        if self._checks.is_clustered and _may_have_moved(call, waiter):
+            with gil:
+                self._clients.retry_as(call.client, waiter.request())
+            return 0
         call.tries_again, call.only_reads = not waiter.first, not call.command.flags & WRITE
         call.run(_deliver_if_short if _delivers(call) and not has_output_room(0) else call.command.engine_handler)
         is_served = not call.waits and not call.error.size
@@ -192,6 +196,26 @@ cdef class Retries:
 cdef inline bint _wants_more(Waiter waiter) noexcept nogil:
     """Whether its last retry has left elements to those behind it, because they were too few for it."""
     return waiter.keys.first.mark
+
+
+cdef bint _may_have_moved(Call call, Waiter waiter) except -1 nogil:
+    """Whether a key is missing while its slot moves, so that the request has to be routed again.
+
+    A move must not create its destination anew, nor TS.READ report a deletion. Other waiters just go on waiting.
+    """
+    cdef const Topic* awaited = waiter.keys.first.topic
+    cdef int number, arg
+    if bytearray_data(call.client.served)[call.db.slot_for(awaited.name, awaited.size)] == SERVED:
+        return False
+    with gil:
+        if call.command.range_count < 2 and call.command.spec.at_timeout is None:
+            return False
+    call.locate_keys()
+    for number in range(call.key_count):
+        arg = call.keys()[number]
+        if call.db.entry_of(call.argv[arg], call.sizes[arg], call.locate(arg).slot, call.locate(arg).hashed) == NULL:
+            return True
+    return False
 
 
 cdef bint _is_wrong_type(Call call) noexcept nogil:

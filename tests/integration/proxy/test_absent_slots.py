@@ -177,3 +177,43 @@ def test_cursors_go_on(cluster, away):
         (_, *more), rest = client.ask("FT.CURSOR", "READ", "index", rest)
         rows += more
     assert sorted(key for _, key in rows) == sorted(keys)
+
+
+def migrate(cluster, key: str) -> None:
+    assert cluster.admins[1].ask("MIGRATE", "127.0.0.1", cluster.nodes[2].port, key, 0, 60_000) == b"OK"
+
+
+def wait_for_blocked(admin, count: int) -> None:
+    wait_until(lambda: admin.info("clients")["blocked_clients"] == str(count))
+
+
+@pytest.mark.parametrize("at", [None, 0, 1], ids=["ordinary port", "another node", "the owner"])
+def test_a_waiting_move_does_not_recreate_a_destination_that_has_left(start_cluster, at):
+    cluster = start_cluster()
+    source, waiter = cluster.admins[1], cluster.direct(1) if at is None else cluster.connect(at)
+    source.pipeline(("RPUSH", "{c}from", 1), ("RPUSH", "{c}to", "old"))
+    waiter.post(("BLMOVEM", "{c}from", "{c}to", "LEFT", "RIGHT", 0, "EXACTLY", 2, "BULK"))
+    wait_for_blocked(source, 1)
+    open_slot(cluster, 1, 2)
+    migrate(cluster, "{c}to")
+    source.ask("RPUSH", "{c}from", 2)
+    assert source.ask("CLUSTER", "GETKEYSINSLOT", SLOT, 9) == [b"{c}from"]
+    if at is None:
+        assert waiter.next().startswith("-TRYAGAIN")
+        return
+    migrate(cluster, "{c}from")
+    assert waiter.next() == [b"1", b"2"]
+    assert waiter.ask("LRANGE", "{c}to", 0, -1) == [b"old", b"1", b"2"]
+
+
+@pytest.mark.parametrize("at", [0, 1])
+def test_a_waiting_read_of_samples_follows_its_series_and_times_out_there(start_cluster, at):
+    cluster = start_cluster()
+    reader, writer = cluster.connect(at), cluster.connect(0, ("TS.ADD", "c", 1, 1))
+    reader.post(("TS.READ", "c", "-", "BLOCK", 0, 2))
+    wait_for_blocked(cluster.admins[1], 1)
+    open_slot(cluster, 1, 2)
+    migrate(cluster, "c")
+    writer.ask("TS.ADD", "c", 2, 2)
+    assert [time for time, _ in reader.next()] == [1, 2]
+    assert len(reader.ask("TS.READ", "c", "-", "BLOCK", 10, 3)) == 2
