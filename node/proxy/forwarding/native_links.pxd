@@ -6,9 +6,9 @@ from libc.stdint cimport uint64_t
 from node.client.client cimport Client
 from node.client.table cimport ClientTable
 from node.net.connections cimport Connections
-from node.proxy.forwarding.introductions cimport Introductions
 from node.proxy.forwarding.link cimport Link
 from node.proxy.forwarding.owners cimport Owners
+from node.proxy.peers.introductions cimport Introductions
 
 
 cdef class ReadyLinks

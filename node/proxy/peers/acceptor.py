@@ -22,7 +22,7 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.dispatch.reservations import Reservations
 from node.net.streams import Trunk
-from node.proxy.forwarding.introductions import Introductions
+from node.proxy.peers.introductions import Introductions
 
 if TYPE_CHECKING:
     from node.cluster.service import Cluster
