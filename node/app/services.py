@@ -205,7 +205,7 @@ class Services:
 
     def _may_change_in_pause(self) -> bool:
         is_handing_over = self.migrations is not None and self.migrations.source.is_handing_over
-        return is_handing_over or self.reservations.has_writes()
+        return is_handing_over or self.reservations.delays_failover()
 
     def _is_loading(self) -> bool:
         return StateFlag.LOADING in self.server_state

@@ -10,8 +10,8 @@ A reservation ends with EXEC or DISCARD, with its link, or when its lease runs o
 so a node that has stalled reads a waiting EXEC first. A new reservation never overtakes a request that waits for the same slot.
 
 `_RESERVE KEEP` is for reads that are answered at once. It outlasts its EXEC, until the coordinator releases it or the lease runs
-out. It also outlasts its link, whose loss the coordinator may notice too late. In the durable mode it is an ordinary READ,
-since only a later EXEC proves that the node is still the primary.
+out. It also outlasts its link, whose loss the coordinator may notice too late. A planned failover waits for it. During a pause
+and in the durable mode it is an ordinary READ, since only a later EXEC proves that the node is still the primary.
 
 A *fence* is a reservation of the whole node that excludes only other reservations. KEYS, DBSIZE and FLUSHALL raise one at
 every primary, so that each transaction runs wholly before or after them.
@@ -252,6 +252,10 @@ cdef class Reservations:
     def has_writes(self):
         """Whether a transaction may yet write, even while the node is paused."""
         return any([(<Grant> grant).is_exclusive for grant in self._granted.values()])
+
+    def delays_failover(self):
+        """Whether a transaction relies on this node staying the primary, without asking it again."""
+        return any([(<Grant> grant).is_exclusive or (<Grant> grant).is_kept for grant in self._granted.values()])
 
     def expiry_time_ms(self, now_ms):
         """The time up to which keys may expire: a transaction runs as of its reservation."""

@@ -1,7 +1,7 @@
 """See routing.pyx."""
 
 from cpython.object cimport PyObject
-from libc.stdint cimport uint8_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint64_t
 
 from node.dispatch.call cimport Call
 from node.proxy.forwarding.link cimport Sent
@@ -36,7 +36,7 @@ cdef class Routing(ReplyOrder):
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
     cdef public object watch  # a `WatchedKeys` of node.proxy.sessions.transactions, until its links know that it has ended
     cdef readonly bint is_in_rounds
-    cdef bint reads_in_two_phases  # see node.proxy.sessions.scatter
+    cdef int64_t two_phases_until_ns  # for reads: see node.proxy.sessions.scatter
 
     cdef PyObject* _written_slots(self) except NULL nogil
     cdef bint skips_tracking(self) noexcept

@@ -9,11 +9,11 @@ after a refusal the whole may be repeated. The decision is not logged: if a node
 only some parts may run.
 
 Reads need only one phase: each owner answers as it reserves, and keeps its reservation until all have answered. So
-all answers were true at that moment. If anything fails or takes long, the read is repeated in two phases.
+all answers were true at that moment. If anything fails, takes long or changes the routes, the read is repeated in two phases.
 """
 
 cimport cython
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint64_t
 
 from node.base.clock cimport now_ns
 from node.proxy.forwarding.routing cimport Routing, WrittenSlots
@@ -30,6 +30,7 @@ from node.proxy.forwarding.frames import TOO_LARGE
 cdef enum:
     BYTES_PER_LEASE_MS = 5000  # a long transaction takes a while to reach the later owners
     KEPT_LEASE_MS = 500  # if this node dies, writes wait for so long
+    DECLINED_MS = 1000  # for so long after an owner has not kept a reservation, a client asks none to
     NS_PER_MS = 1000000
 
 cdef bytes _IN_PART = (
@@ -209,12 +210,14 @@ cdef class Scatter:
         """Makes one attempt. Returns False if nothing has changed, and it may be repeated."""
         cdef Py_ssize_t at
         cdef int64_t since_ns = now_ns()
+        cdef uint64_t version = self._session._owners.version
         cdef Reserving attempt
+        self._session.gathered_bytes = 0  # those of an earlier attempt
         _sort_by_node(parts, self._session._owners.node_ids())
         if self._may_read_at_once(parts):
             attempt = self._reserving(parts, [self._requests.reserve, b"KEEP", _KEPT_LEASE], True)
             yield attempt
-            return self._take_kept(attempt, since_ns)
+            return self._take_kept(attempt, since_ns, version)
         if not (yield from self._reserve(parts)):
             return False
         self._note_writes(parts)
@@ -237,7 +240,7 @@ cdef class Scatter:
         for part in parts:
             if not (<Part> part).link.has_signals():
                 return False
-        return not self._session.reads_in_two_phases
+        return now_ns() >= self._session.two_phases_until_ns
 
     cdef Reserving _reserving(self, list parts, list reserve, bint is_kept):
         """A reservation ends the watch, so a watched part cannot be asked twice."""
@@ -248,7 +251,7 @@ cdef class Scatter:
             attempt.add(part, part.encode(opening, reserve, end), self._reply_count(part) + is_kept)
         return attempt
 
-    cdef bint _take_kept(self, Reserving attempt, int64_t since_ns) except -1:
+    cdef bint _take_kept(self, Reserving attempt, int64_t since_ns, uint64_t version) except -1:
         """Takes the answers to a read in one phase; False if it must be repeated."""
         cdef Claim claim = attempt.failed
         attempt.release()
@@ -256,10 +259,13 @@ cdef class Scatter:
         if claim is not None and claim.replies is not None:
             if _last(claim.replies) == TOO_LARGE:
                 raise PartFailedError(TOO_LARGE)
-            if not _has_failed(claim.replies):  # its owner is in the durable mode
-                self._session.reads_in_two_phases = True
-        if claim is not None or now_ns() - since_ns > KEPT_LEASE_MS // 2 * NS_PER_MS:
+            if not _has_failed(claim.replies):  # its owner is durable or paused
+                self._session.two_phases_until_ns = now_ns() + DECLINED_MS * NS_PER_MS
+        if claim is not None or now_ns() - since_ns > KEPT_LEASE_MS // 2 * NS_PER_MS or version != self._session._owners.version:
             return False
+        for claim in attempt.claims:
+            if claim.part.link.closing:  # its node may have been replaced since it answered
+                return False
         for claim in attempt.claims:
             claim.part.answer(_last(claim.replies), True)
         return True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -34,26 +35,50 @@ def test_later_owners_are_released_while_an_earlier_one_waits(cluster):
     assert sorted([client.next() for _ in INCREMENTS][-1]) == [1, 11, 11]
 
 
-def read_with_a_hanging_owner(cluster):
-    """Returns a client whose MGET the owner of "b" has answered, while that of "a" hangs."""
-    client = cluster.connect(3, ("MSET", "a", 1, "b", 1))
-    before = calls(cluster.admins[0], "mget")
+def begin_read(cluster, client, owner):
+    """Sends an MGET that `owner` answers, while the owner of "a" hangs."""
+    before = calls(cluster.admins[owner], "mget")
     cluster.nodes[2].pause()
-    client.post(("MGET", "a", "b"))
-    wait_until(lambda: calls(cluster.admins[0], "mget") > before)
-    return client
+    client.post(("MGET", "a", KEYS[owner]))
+    wait_until(lambda: calls(cluster.admins[owner], "mget") > before)
 
 
 def test_a_read_that_outlasts_its_reservation_is_repeated(cluster):
-    client = read_with_a_hanging_owner(cluster)
+    client = cluster.connect(3, ("MSET", "a", 1, "b", 1))
+    begin_read(cluster, client, 0)
     assert cluster.admins[0].ask("SET", "b", 2) == b"OK"
     cluster.nodes[2].resume()
     assert client.next() == [b"1", b"2"]
 
 
+def test_a_repeated_read_counts_once_toward_the_output_limit(start_cluster):
+    cluster, value = start_cluster(*ON), "v" * 3_000_000
+    client = cluster.connect(3, ("MSET", "a", value, "b", value))
+    cluster.admins[3].ask("CONFIG", "SET", "client-output-buffer-limit", "normal 10mb 0 0")
+    begin_read(cluster, client, 0)
+    cluster.admins[0].ask("APPEND", "b", "")  # waits for the end of the lease
+    cluster.nodes[2].resume()
+    assert client.next() == [value.encode()] * 2
+
+
+def test_a_planned_failover_waits_for_a_read_that_has_been_answered(start_cluster):
+    """The successor knows no reservation, so a transfer could run between two answers."""
+    cluster = start_cluster(*ON)
+    reader = cluster.connect(0, ("MSET", "a", 0, "c", 0))
+    assert cluster.admins[1].ask("WAIT", 1, 0) == 1
+    since_s = time.monotonic()
+    begin_read(cluster, reader, 1)
+    assert cluster.admins[3].ask("CLUSTER", "FAILOVER") == b"OK"
+    wait_until(lambda: cluster.admins[3].ask("ROLE")[0] == b"master")
+    assert time.monotonic() - since_s > 0.25, "the answer could still have been used"
+    assert cluster.connect(0).ask("SET", "c", 1) == b"OK"
+    cluster.nodes[2].resume()
+    assert reader.next() == [b"0", b"1"]
+
+
 def test_the_read_of_a_dead_coordinator_ends_by_itself(start_cluster):
     cluster = start_cluster(*ON)
-    read_with_a_hanging_owner(cluster)
+    begin_read(cluster, cluster.connect(3, ("MSET", "a", 1, "b", 1)), 0)
     cluster.nodes[3].kill()
     cluster.nodes[2].resume()
     assert cluster.connect(0).ask("MSET", "a", 2, "b", 2) == b"OK"
