@@ -438,8 +438,9 @@ class Services:
         self._share_scripts(cluster, self.migrations)
         self.search.exchange = exchange = cache(partial(self._make_exchange, cluster))
         cluster.on_note[NOTES] = lambda sender, note: (
-            self.acceptor.confirm(note) if note.startswith(LINKS) else exchange().received(sender, note)
-        )
+            self.acceptor.confirm if note.startswith(LINKS) else exchange().received
+        )(sender, note)
+        self.cron.every_second.append(self.acceptor.close_failed)
         replies = ClusterReplies(self.config, cluster, host, self._is_loading)
         self.cluster_access = ClusterAccess(self.config, cluster, self.migrations, replies, self._is_loading)
 

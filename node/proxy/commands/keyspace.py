@@ -30,7 +30,7 @@ from node.proxy.peers.retries import UNKNOWN
 from node.proxy.peers.topology import Address
 from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked, union_of
 from node.proxy.sessions.handlers import gathers
-from node.resp.encode import OK, array, command, integer
+from node.resp.encode import OK, ONE, array, command, integer
 
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
 _PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request. "
@@ -80,7 +80,7 @@ class _Sweep:
         try:
             if self._requests and self._cluster.has_transactions and not await self._fence(primaries):
                 return False
-            return await self._cover(assigned, primaries)
+            return await self._cover(assigned, primaries) and await self._unfence()
         finally:
             while self._fenced:
                 send(self._fenced.pop(), self._cluster.pool.requests.unfence, 1)
@@ -98,6 +98,18 @@ class _Sweep:
                 if await link.call(request, 1) is None:
                     return False
         return True
+
+    async def _unfence(self) -> bool:
+        """False if a fence has ended too early."""
+        links, self._fenced, answers = self._fenced, set(), []
+
+        async def ask(link: PoolLink) -> None:
+            answers.append(await link.call(self._cluster.pool.requests.unfence, 1))
+
+        async with trio.open_nursery() as nursery:
+            for link in links:
+                nursery.start_soon(ask, link)
+        return all(each == [ONE] for each in answers)
 
     async def _cover(self, assigned: SlotSet, primaries: list[Address]) -> bool:
         topology = self._cluster.topology
@@ -142,17 +154,12 @@ class _Sweep:
             options = [b"DIGESTS", *imported] if self._with_digests else []
             requests = [encode(b"_COVERAGE"), *requests, encode(b"_COVERAGE", *options)]
         assumed = self._slots_of(node)
-        if is_fenced := link in self._fenced:
-            self._fenced.remove(link)
-            requests.append(cluster.pool.requests.unfence)
         is_read = not cluster.is_write
         replies = await link.call(b"".join(requests), len(requests), is_read=is_read) if requests else [OK]
         if replies is None:
             raise NoLinkError(UNKNOWN if cluster.is_write and self._requests else None)
         checked([reply for reply in replies if reply != self._harmless])
         self.has_run = True
-        if is_fenced and replies.pop() != integer(1):
-            raise NoLinkError  # the fence has expired
         if not link.is_native:
             return _Part(replies[0], assumed & self._slots_of(node), {}, None, array([]))
         check_room(replies[-1:])

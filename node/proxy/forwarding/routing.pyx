@@ -325,6 +325,7 @@ cdef class Routing(ReplyOrder):
         return sent
 
     cdef int _serve_in_session(self, Call call) except -1 with gil:
+        self.client.has_state = True  # a handler may run the command by itself
         try:
             work, runs_here = self.serve(call.command, call.arguments())
         except CommandError as refused:

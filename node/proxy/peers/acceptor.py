@@ -58,6 +58,7 @@ class Acceptor(Introductions):
         self._clients = context.clients
         self._logins = acl
         self._cluster = cluster
+        self._senders: dict[Trunk, str] = {}  # the node ID for each trunk that was accepted
         self._nonce = secrets.token_hex(16).encode()
 
     def challenge(self, client: Client) -> bytes | None:
@@ -68,7 +69,7 @@ class Acceptor(Introductions):
         digest = hmac.digest(self._nonce, b"%d" % client.id, "sha256")
         return b"%b%b %d" % (prefix, digest.hex().encode(), client.id)
 
-    def confirm(self, challenge: bytes) -> None:
+    def confirm(self, node_id: str, challenge: bytes) -> None:
         """Turns a connection into a trunk, for a member that has sent its challenge on the bus."""
         digits = challenge[-20:].rpartition(b" ")[2]
         client = self._clients.by_id.get(int(digits)) if digits.isdigit() else None
@@ -82,6 +83,18 @@ class Acceptor(Introductions):
                     self.accept,
                 )
                 trunk.push(CONFIRMED)
+                self._senders[trunk] = node_id
+
+    def close_failed(self) -> None:
+        """Closes the silent trunks of nodes that have failed, whose links would go on waiting and tracking."""
+        assert self._cluster is not None
+        members = self._cluster.core.state.members
+        since_ms = self._clients.clock.steady_ms - self._config[directives.CLUSTER_NODE_TIMEOUT]
+        for trunk, node_id in list(self._senders.items()):
+            if trunk.closing:
+                del self._senders[trunk]
+            elif node_id in members and members[node_id].failed and trunk.last_seen_ms < since_ms:
+                trunk.close("the node has failed")
 
     def make_trunk(self, client: Client, challenge: bytes) -> Trunk:
         """Replaces a client with a trunk on its socket. Raises OSError."""

@@ -64,7 +64,8 @@ class Tracker:
         """In BCAST mode, makes one attempt to reach each primary. Its writes are missed without a link."""
         if not self._broadcasts:
             return
-        pool, primaries = self.pool, set(self._deps.links.topology.primaries()) - {SELF}
+        pool, topology = self.pool, self._deps.links.topology
+        primaries = {*topology.primaries(), *topology.others(with_replicas=False)} - {SELF}  # may import
         self._is_connecting = True
         await self._session.sender.try_all(pool, list(primaries - set(pool.links)), pool.requests.greeting)
         self._is_connecting = False

@@ -217,3 +217,14 @@ def test_a_waiting_read_of_samples_follows_its_series_and_times_out_there(start_
     writer.ask("TS.ADD", "c", 2, 2)
     assert [time for time, _ in reader.next()] == [1, 2]
     assert len(reader.ask("TS.READ", "c", "-", "BLOCK", 10, 3)) == 2
+
+
+def test_broadcasts_cover_a_primary_that_imports_its_first_slot(start_cluster):
+    cluster = start_cluster()
+    cluster.admins[3].ask("CLUSTER", "RESET", "SOFT")  # the replica becomes an empty primary
+    cluster.admins[3].ask("CLUSTER", "MEET", "127.0.0.1", cluster.nodes[0].port)
+    wait_until(lambda: all(b"slave" not in admin.ask("CLUSTER", "NODES") for admin in cluster.admins))
+    cache = cluster.connect(0, ("HELLO", 3), ("CLIENT", "TRACKING", "ON", "BCAST"))
+    open_slot(cluster, 1, 3)
+    assert cluster.connect(2).ask("SET", "c", 1) == b"OK"
+    wait_until(lambda: cache.next() == [b"invalidate", [b"c"]])

@@ -203,3 +203,20 @@ def test_a_redis_primary_serves_only_resp3_and_says_so(free_port):
             ask(old, *tracking, target_id)
         for connection in (target, old, new):
             connection.disconnect()
+
+
+def test_a_client_that_has_gone_is_no_longer_tracked(cluster):
+    reader = cluster.connect(0, Target(cluster.connect(2)).tracking())
+    reader.socket.close()
+    wait_until(lambda: cluster.admins[0].info("clients")["tracking_clients"] == "0")
+
+
+def test_the_target_is_told_if_the_tracking_clients_node_hangs(start_cluster):
+    cluster = start_cluster()
+    target = Target(cluster.connect(2))
+    cluster.connect(3, target.tracking(), ("GET", "b"))
+    cluster.nodes[3].pause()
+    for admin in cluster.admins[:3]:
+        admin.ask("CONFIG", "SET", "cluster-node-timeout", 1000)
+    assert target.next() is None
+    cluster.nodes[3].resume()

@@ -191,6 +191,14 @@ def test_commands_on_the_whole_keyspace_see_no_half(cluster):
     assert [writer.result() for writer in writers] == [None] * 3
 
 
+@pytest.mark.extended
+def test_commands_on_the_whole_keyspace_see_no_half_while_a_slot_is_open(start_cluster):
+    cluster = start_cluster(*ON)
+    cluster.admins[2].ask("CLUSTER", "SETSLOT", 5, "IMPORTING", cluster.ids[0])
+    cluster.admins[0].ask("CLUSTER", "SETSLOT", 5, "MIGRATING", cluster.ids[2])
+    test_commands_on_the_whole_keyspace_see_no_half(cluster)
+
+
 def test_a_reservation_expires_and_the_transaction_is_repeated(cluster):
     client, first = cluster.connect(3), in_order(cluster)[0]
     cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)
