@@ -13,7 +13,7 @@ from libc.string cimport memmove, strlen
 
 from node.base.borrowed cimport list_item, list_len
 from node.base.parallel cimport ensure_node_lock, is_parallel
-from node.base.state cimport DURABLE, PAUSED
+from node.base.state cimport DURABLE, PAUSED, SLOTS_HELD
 from node.client.client cimport ON
 from node.client.guard cimport LATEST
 from node.client.held cimport cancel_replacements
@@ -186,7 +186,7 @@ cdef int reserve(Call call) except -1 with gil:
         return call.reply_error(_BROKEN)
     if _ends_touched(call):
         return call.reply_null_array()
-    is_kept &= not (dispatcher.checks.state.flags & (DURABLE | PAUSED) or dispatcher.effects.guard.is_on)
+    is_kept &= not (dispatcher.checks.state.flags & (DURABLE | PAUSED | SLOTS_HELD) or dispatcher.effects.guard.is_on)
     reservations.grant(call, max(lease_ms, 0), is_kept)
     return call.reply(b"+KEPT\r\n", 7) if is_kept else call.reply(b"+OK\r\n", 5)
 

@@ -259,7 +259,7 @@ cdef class Scatter:
         if claim is not None and claim.replies is not None:
             if _last(claim.replies) == TOO_LARGE:
                 raise PartFailedError(TOO_LARGE)
-            if not _has_failed(claim.replies):  # its owner is durable or paused
+            if not _has_failed(claim.replies):  # its owner has declined to keep it
                 self._session.two_phases_until_ns = now_ns() + DECLINED_MS * NS_PER_MS
         if claim is not None or now_ns() - since_ns > KEPT_LEASE_MS // 2 * NS_PER_MS or version != self._session._owners.version:
             return False

@@ -84,6 +84,18 @@ def test_the_read_of_a_dead_coordinator_ends_by_itself(start_cluster):
     assert cluster.connect(0).ask("MSET", "a", 2, "b", 2) == b"OK"
 
 
+def test_an_owner_that_holds_writes_for_a_move_is_read_in_two_phases(start_cluster, start_single):
+    """The receiver may serve the slot before a kept reservation ends."""
+    cluster, target = start_cluster(*ON), start_single()()
+    client, owner = cluster.connect(0, ("MSET", "b", 1, "c", 2, "{c}leaving", 3)), cluster.admins[1]
+    target.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    cluster.direct(1).post(("MIGRATE", "127.0.0.1", target.socket.getpeername()[1], "{c}leaving", 0, 60_000))
+    wait_until(lambda: target.info("clients")["blocked_clients"] == "1")
+    assert client.ask("MGET", "b", "c") == [b"1", b"2"]
+    assert calls(owner, "mget") == 2
+    target.ask("CLIENT", "UNPAUSE")
+
+
 def test_a_durable_owner_is_read_in_two_phases(start_cluster):
     """Its first answer is not used, and the client does not try again."""
     cluster = start_cluster(*ON)
