@@ -36,6 +36,7 @@ cdef class Routing(ReplyOrder):
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
     cdef public object watch  # a `WatchedKeys` of node.proxy.sessions.transactions, until its links know that it has ended
     cdef readonly bint is_in_rounds
+    cdef int conflicts, ordered_attempts  # see node.proxy.sessions.reserving
     cdef int64_t two_phases_until_ns  # for reads: see node.proxy.sessions.scatter
 
     cdef PyObject* _written_slots(self) except NULL nogil

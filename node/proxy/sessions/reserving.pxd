@@ -1,7 +1,7 @@
 """See reserving.pyx."""
 
-from node.proxy.forwarding.reply_order cimport ReplyOrder
 from node.proxy.forwarding.rounds cimport Step
+from node.proxy.forwarding.routing cimport Routing
 from node.proxy.forwarding.splitting cimport Part
 
 
@@ -28,15 +28,16 @@ cdef class Claim:
 
 
 cdef class Reserving(Step):
-    cdef ReplyOrder _order
+    cdef Routing _session
     cdef bytes _discard
-    cdef bint _is_kept, _is_in_order
+    cdef bint _is_kept, _is_in_order, _has_conflict
     cdef list claims
     cdef Claim failed  # the first that was refused or lost; or None
 
     cdef int add(self, Part part, bytes requests, int reply_count) except -1
     cdef int _advance(self) except -1
+    cdef void _count_conflict(self) noexcept
     cdef int release(self) except -1
 
 
-cdef Reserving new_reserving(ReplyOrder order, bytes discard, bint is_kept, bint is_in_order)
+cdef Reserving new_reserving(Routing session, bytes discard, bint is_kept, bint is_in_order)

@@ -6,12 +6,17 @@ From then on the order of node IDs applies: **a part keeps its reservation only 
 nobody waits in a circle. Nobody starves either, since the first part that waits keeps its place in the owner's queue, and
 those before it are never released.
 
-An owner whose signal cannot be relied on is assumed to wait, so those after it are asked only once it has answered.
+An owner whose signal cannot be relied on is assumed to wait, so those after it are asked only once it has answered. So are
+all owners for a while if a client's parts have to be released again and again, as with hot keys.
 """
 
 cimport cython
 
 from node.proxy.forwarding.rounds cimport send
+
+cdef enum:
+    CONFLICTS_MAX = 3  # in a row
+    ORDERED_ATTEMPTS = 50  # that follow them
 
 cdef bytes _KEPT = b"+KEPT\r\n"
 
@@ -63,7 +68,7 @@ cdef class Reserving(Step):
         for claim in self.claims:
             if is_behind and claim._progress == ANSWERED:
                 claim._release(self)
-                self._order.gathered_bytes = 0  # its replies will come again
+                self._has_conflict, self._session.gathered_bytes = True, 0  # its replies will come again
             elif not is_behind and claim._progress == UNASKED:
                 if claim.part.link.closing:
                     self.failed, claim.replies = claim, None
@@ -71,7 +76,21 @@ cdef class Reserving(Step):
                 claim._ask(self)
             is_awaited |= claim._progress == ASKED
             is_behind |= claim._progress == ASKED and claim._may_wait
-        return 0 if is_awaited else self.end()
+        if is_awaited:
+            return 0
+        self._count_conflict()
+        return self.end()
+
+    cdef void _count_conflict(self) noexcept:
+        cdef Routing session = self._session
+        if session.ordered_attempts:
+            session.ordered_attempts -= 1
+        elif not self._has_conflict:
+            session.conflicts = 0
+        elif session.conflicts < CONFLICTS_MAX - 1:
+            session.conflicts += 1
+        else:
+            session.ordered_attempts = ORDERED_ATTEMPTS
 
     cdef int release(self) except -1:
         """Releases the reservations that are left."""
@@ -82,10 +101,11 @@ cdef class Reserving(Step):
         return 0
 
 
-cdef Reserving new_reserving(ReplyOrder order, bytes discard, bint is_kept, bint is_in_order):
+cdef Reserving new_reserving(Routing session, bytes discard, bint is_kept, bint is_in_order):
     """`is_kept`: the requests end with `_RESERVE KEEP` and EXEC. `is_in_order`: no part may be asked twice."""
     cdef Reserving attempt = Reserving.__new__(Reserving)
-    attempt._order, attempt._discard, attempt._is_kept, attempt._is_in_order, attempt.claims = order, discard, is_kept, is_in_order, []
+    attempt._session, attempt._discard, attempt._is_kept, attempt.claims = session, discard, is_kept, []
+    attempt._is_in_order = is_in_order or session.ordered_attempts
     return attempt
 
 

@@ -30,7 +30,7 @@ from node.proxy.forwarding.frames import TOO_LARGE
 cdef enum:
     BYTES_PER_LEASE_MS = 5000  # a long transaction takes a while to reach the later owners
     KEPT_LEASE_MS = 500  # if this node dies, writes wait for so long
-    DECLINED_MS = 1000  # for so long after an owner has not kept a reservation, a client asks none to
+    TWO_PHASES_MS = 1000  # for so long after a read had to be repeated, its client tries none in one phase
     NS_PER_MS = 1000000
 
 cdef bytes _IN_PART = (
@@ -254,18 +254,15 @@ cdef class Scatter:
     cdef bint _take_kept(self, Reserving attempt, int64_t since_ns, uint64_t version) except -1:
         """Takes the answers to a read in one phase; False if it must be repeated."""
         cdef Claim claim = attempt.failed
+        cdef bint is_valid = claim is None and now_ns() - since_ns <= KEPT_LEASE_MS // 2 * NS_PER_MS
         attempt.release()
-        self._needs_two_phases = True
-        if claim is not None and claim.replies is not None:
-            if _last(claim.replies) == TOO_LARGE:
-                raise PartFailedError(TOO_LARGE)
-            if not _has_failed(claim.replies):  # its owner has declined to keep it
-                self._session.two_phases_until_ns = now_ns() + DECLINED_MS * NS_PER_MS
-        if claim is not None or now_ns() - since_ns > KEPT_LEASE_MS // 2 * NS_PER_MS or version != self._session._owners.version:
+        if claim is not None and claim.replies is not None and _last(claim.replies) == TOO_LARGE:
+            raise PartFailedError(TOO_LARGE)
+        for claim in attempt.claims:  # an owner may have been replaced since it answered
+            is_valid &= not claim.part.link.closing and version == self._session._owners.version
+        if not is_valid:
+            self._needs_two_phases, self._session.two_phases_until_ns = True, now_ns() + TWO_PHASES_MS * NS_PER_MS
             return False
-        for claim in attempt.claims:
-            if claim.part.link.closing:  # its node may have been replaced since it answered
-                return False
         for claim in attempt.claims:
             claim.part.answer(_last(claim.replies), True)
         return True
