@@ -8,7 +8,6 @@ from node.client.table cimport ClientTable
 from node.net.connections cimport Connections
 from node.proxy.forwarding.link cimport Link
 from node.proxy.forwarding.owners cimport Owners
-from node.proxy.peers.introductions cimport Introductions
 
 
 cdef class ReadyLinks
@@ -17,7 +16,7 @@ cdef class ReadyLinks
 cdef class NativeLinks:
     cdef readonly Connections _loop
     cdef readonly ClientTable _clients
-    cdef readonly Introductions _acceptor
+    cdef readonly object _acceptor
     cdef readonly dict _trunks  # by address
     cdef readonly Owners topology
     cdef readonly set open

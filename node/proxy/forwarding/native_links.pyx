@@ -9,21 +9,16 @@ from node.net.streams cimport CloseCode, Stream, Trunk
 
 from functools import partial
 
-from node.proxy.peers.refusals import UNPROVEN_LOGIN
-
 SELF = ("", 0)
-
-cdef dict _REFUSALS = {
-    CloseCode.UNKNOWN_USER: b"-WRONGPASS Another node does not know this user: create it on all nodes\r\n",
-    CloseCode.UNPROVEN_LOGIN: UNPROVEN_LOGIN,
-    CloseCode.UNKNOWN_DATABASE: b"-ERR DB index is out of range\r\n",
-}
 
 
 cdef class NativeLinks:
-    """The base of `LinkManager`, which opens the trunks and has `plain_removed`. `open` has all links of the node."""
+    """The base of `LinkManager`, which opens the trunks and has `plain_removed` and `refusals`.
 
-    def __init__(self, context, Introductions acceptor not None, Owners topology not None, link_type):
+    `open` has all links of the node.
+    """
+
+    def __init__(self, context, acceptor, Owners topology not None, link_type):
         self._loop, self._clients, self._acceptor, self.topology = context.loop, context.clients, acceptor, topology
         self._link_type, self._trunks, self.open = link_type, {}, set()
 
@@ -56,7 +51,7 @@ cdef class NativeLinks:
         if not link.is_native:
             self.plain_removed(link)
         elif (code := (<Stream> link.socket).close_code):
-            link.refusal = _REFUSALS.get(code)
+            link.refusal = self.refusals.get(code)
             if code == CloseCode.OVER_LIMIT:
                 link.origin.close("a buffer limit was exceeded at another node")
         (<ReadyLinks> link.pool)._forget(link)

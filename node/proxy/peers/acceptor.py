@@ -86,7 +86,7 @@ class Acceptor(Introductions):
                 self._senders[trunk] = node_id
 
     def close_failed(self) -> None:
-        """Closes the silent trunks of nodes that have failed, whose links would go on waiting and tracking."""
+        """Closes the silent trunks of failed nodes, whose links would go on waiting and tracking."""
         assert self._cluster is not None
         members = self._cluster.core.state.members
         since_ms = self._clients.clock.steady_ms - self._config[directives.CLUSTER_NODE_TIMEOUT]

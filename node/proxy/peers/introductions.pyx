@@ -6,7 +6,9 @@ It has a head, the user's name and any number of proofs (`node.proxy.peers.accep
 
 from libc.stdint cimport int64_t, uint8_t, uint64_t
 
-from node.net.streams cimport CloseCode
+from node.acl.logins cimport Logins
+from node.client.client cimport Client
+from node.net.streams cimport CloseCode, Stream, Trunk
 
 from node.client.lines import LINK_NAME
 from node.resp.encode import RESP3
@@ -24,10 +26,14 @@ cdef enum:  # the offsets in the head; numbers are big-endian
 cdef class Introductions:
     """The base of `Acceptor`, which has `proofs` and `is_proven`. `release` ends a client's reservation."""
 
+    cdef Logins _acl
+    cdef object _release
+    cdef public object admission
+
     def __init__(self, Logins acl not None, release):
         self._acl, self._release = acl, release
 
-    cpdef bytes introduction(self, Trunk trunk, Client client, login):
+    def introduction(self, Trunk trunk, Client client not None, login):
         """What `accept` needs to open a link for a client. Without a trunk, the link leads to this node."""
         cdef uint8_t[HEAD_BYTES] head
         cdef bytes name
@@ -42,7 +48,7 @@ cdef class Introductions:
             return plain
         return plain + self.proofs(trunk, client, user)
 
-    cpdef accept(self, Trunk trunk, Stream stream, bytes introduction):
+    def accept(self, Trunk trunk, Stream stream not None, bytes introduction not None):
         """Gives a new stream its client, or closes it."""
         cdef const uint8_t* head = introduction
         if len(introduction) < HEAD_BYTES:

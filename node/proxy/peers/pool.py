@@ -22,10 +22,11 @@ from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.context import NodeContext
-from node.net.streams import Stream
+from node.net.streams import CloseCode, Stream
 from node.proxy.forwarding.link import Link
 from node.proxy.forwarding.native_links import NativeLinks, ReadyLinks
 from node.proxy.peers.acceptor import CONFIRMED, LINKS, Acceptor, challenge_prefix
+from node.proxy.peers.refusals import UNPROVEN_LOGIN
 from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.topology import Address, Topology
 from node.resp.stream import LinkError, connect
@@ -37,6 +38,11 @@ IDLE_MS = 60_000
 RETRY_S = 0.1
 PLAIN_MS = 5_000  # for so long, a node that takes no trunk is not asked again
 _NO_PASSWORD = b"-NOAUTH Other nodes cannot check your certificate: log in with AUTH\r\n"
+_REFUSALS: dict[int, bytes] = {
+    CloseCode.UNKNOWN_USER: b"-WRONGPASS Another node does not know this user: create it on all nodes\r\n",
+    CloseCode.UNPROVEN_LOGIN: UNPROVEN_LOGIN,
+    CloseCode.UNKNOWN_DATABASE: b"-ERR DB index is out of range\r\n",
+}
 
 
 class NoLinkError(Exception):
@@ -110,6 +116,8 @@ class ConnectAttempts(dict[Address, tuple[trio.Event, list[NoLinkError]]]):
 
 class LinkManager(NativeLinks):
     """Opens links and trunks, and has all that are open."""
+
+    refusals = _REFUSALS
 
     def __init__(
         self,
