@@ -702,7 +702,7 @@ class Services:
             self.scripting,
             self.pubsub,
             self.tracking,
-            Fieldsets(self.clients),
+            Fieldsets(self.clients, self.memory.measure),
             self.key_sizes,
             self.long_replies,
             self.clients,

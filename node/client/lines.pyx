@@ -19,6 +19,8 @@ from node.engine.core.buffer cimport Buffer, append, clear, reserve
 from node.engine.core.numbers cimport write_integer
 from node.registry.command cimport Command
 
+from node.client.fieldset_sizes import fieldset_bytes
+
 FLAGS = b"bcdeirtuxABEIMNOPRSTU"
 """The letters that `flags` may contain, here or in Redis and Valkey."""
 
@@ -119,7 +121,8 @@ cdef int _put_line(Client client, int64_t now_ms, list argv) except -1:
     _put_number(b" multi-mem=", queued_bytes)
     _put_number(b" rbs=0 rbp=0 obl=0 oll=", client.output_parts() if output_bytes else 0)
     _put_number(b" omem=", output_bytes)
-    _put_number(b" tot-mem=", CLIENT_BYTES + query_bytes + output_bytes + argument_bytes + queued_bytes + list_bytes)
+    cdef size_t own_bytes = CLIENT_BYTES + <size_t> fieldset_bytes.get(client, 0)
+    _put_number(b" tot-mem=", own_bytes + query_bytes + output_bytes + argument_bytes + queued_bytes + list_bytes)
     _put(b" events=")
     _put_if(b"r", client.events & READABLE or client.from_primary)
     _put_if(b"w", client.events & WRITABLE)

@@ -1,9 +1,9 @@
 """maxmemory-clients: when clients together use too much memory, those that use most are disconnected.
 
-A client's memory is its unread replies, its pending requests and its transaction queue. While a limit is set,
-all clients are summed ten times a second (Redis does so on each command). In between, a single client is
-bounded by `client-output-buffer-limit` and `client-query-buffer-limit`. Replicas and the primary are not
-counted, since they have limits of their own. Clients with NO-EVICT are not disconnected.
+A client's memory is its unread replies, its pending requests, its transaction queue and its fieldsets. While
+a limit is set, all clients are summed ten times a second (Redis does so on each command). In between, a
+single client is bounded by `client-output-buffer-limit` and `client-query-buffer-limit`. Replicas and the
+primary are not counted, since they have limits of their own. Clients with NO-EVICT are not disconnected.
 
 Unread replies refer to long strings instead of copying them, and keep them when their keys change. That
 memory grows without any request of the reader, so such clients are also disconnected before it runs out.
@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from node.base.free_memory import can_allocate
 from node.client.client import Client
+from node.client.fieldset_sizes import fieldset_bytes
 from node.config.table import MAXMEMORY, MAXMEMORY_CLIENTS
 from node.context import NodeContext
 from node.engine.core.blob import held_bytes
@@ -84,4 +85,6 @@ def _counts(client: Client) -> bool:
 
 def kept_bytes(client: Client) -> int:
     """The bytes buffered for a client."""
-    return client.output_bytes() + client.pending_bytes() + client.queued_bytes
+    return (
+        client.output_bytes() + client.pending_bytes() + client.queued_bytes + fieldset_bytes.get(client, 0)
+    )

@@ -678,3 +678,13 @@ def test_checks_of_memory_count_uneven_and_small_collections(ready_node) -> None
     ):
         assert _error(client.call(*request)).startswith("OOM"), request[:3]
     assert client.call("SINTERSTORE", "k", "uneven", 1) == 500
+
+
+def test_small_fieldsets_are_refused_before_memory_runs_out(ready_node):
+    node = ready_node("--save", "")
+    client = node.connect()
+    _limit(node.process.pid, 24 * MB)
+    _error(client.call("SETRANGE", "new", 100 * MB, "v"))  # so that the node looks at its limit again
+    replies = (client.call("HIMPORT", "PREPARE", name, bytes(10_000)) for name in range(100_000))
+    assert _error(next(reply for reply in replies if reply != b"OK")) == NO_MEMORY
+    assert client.call("HIMPORT", "SET", "k", 0, "v") == b"OK"
