@@ -103,10 +103,14 @@ cdef class Page:
             if size > STEP_BYTES:
                 self._budget.check(size)
             for pairs, text in zip(lists, texts):
-                if text is not None:
-                    if self._returned is None:  # a hash may have a field of this name
-                        _drop_field(pairs, label)
-                    pairs[:0] = label, text
+                if text is None:
+                    continue
+                if self._returned is None and label in pairs[::2]:
+                    # As in Redis, a hash's field gives way to a distance of its name, but not to an alias.
+                    if name not in selection.distances:
+                        continue
+                    _drop_field(pairs, label)
+                pairs[:0] = label, text
         if self._highlighter is None:
             return lists
         terms = frozenset(selection.terms)
