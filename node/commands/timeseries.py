@@ -29,9 +29,10 @@ from node.search.budget import REPLY_COPIES
 _KEYWORDS = frozenset(
     (
         b"LATEST", b"FILTER_BY_TS", b"FILTER_BY_VALUE", b"WITHLABELS", b"SELECTED_LABELS", b"COUNT", b"ALIGN",
-        b"AGGREGATION", b"BUCKETTIMESTAMP", b"EMPTY", b"EXCLUDEEMPTY", b"FILTER", b"GROUPBY",
+        b"AGGREGATION", b"BUCKETTIMESTAMP", b"EMPTY", b"FILTER", b"GROUPBY",
     )
 )  # fmt: skip
+_RANGE_KEYWORDS = _KEYWORDS | {b"EXCLUDEEMPTY"}
 _NAMES_AFTER = {b"GROUPBY": 3, b"AGGREGATION": 1, b"SELECTED_LABELS": 1}
 """So many arguments are no keywords: a label, a reducer and an aggregator may be named `count`."""
 _NOT_READABLE = b"NOPERM The filter matches a time series that the user has no permission to read"
@@ -68,6 +69,11 @@ class LabelQuery:
     reducer: bytes = b""
     timeout_ms = 0
     allows_partial = False
+
+    @property
+    def revision(self) -> int:
+        """After SELECTED_LABELS, earlier releases take EXCLUDEEMPTY for a label."""
+        return int(self.excludes_empty)
 
     @property
     def is_reverse(self) -> bool:
@@ -213,13 +219,13 @@ def _by_time(contents: list[bytes], is_reverse: bool) -> Iterator[bytes]:
         yield b"".join(pieces)
 
 
-def _clauses(args: list[bytes]) -> list[tuple[bytes, list[bytes]]]:
+def _clauses(args: list[bytes], keywords: frozenset[bytes]) -> list[tuple[bytes, list[bytes]]]:
     """Each keyword with the arguments that follow it. The keyword of those before the first is empty."""
     clauses: list[tuple[bytes, list[bytes]]] = [(b"", [])]
     for arg in args:
         keyword, values = clauses[-1]
         is_name = len(values) < _NAMES_AFTER.get(keyword, 0)
-        if arg.upper() in _KEYWORDS and not is_name:
+        if arg.upper() in keywords and not is_name:
             clauses.append((arg.upper(), []))
         else:
             values.append(arg)
@@ -245,7 +251,7 @@ def _parse(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQue
     if name == b"TS.QUERYLABELS":
         return _parse_labels(name, acl, budget, argv)
     has_range = name != b"TS.MGET"
-    (_, span), *clauses = _clauses(argv[1:])
+    (_, span), *clauses = _clauses(argv[1:], _RANGE_KEYWORDS if has_range else _KEYWORDS)
     if b"FILTER" not in dict(clauses):
         raise CommandError(b"ERR wrong number of arguments for '%b' command" % name.lower())
     if len(span) != 2 * has_range:
@@ -260,7 +266,7 @@ def _parse(name: bytes, acl: Acl, budget: Budget, argv: list[bytes]) -> LabelQue
             query.filters += values
         elif keyword == b"WITHLABELS" and not values:
             query.with_labels = True
-        elif keyword == b"EXCLUDEEMPTY" and has_range and not values:
+        elif keyword == b"EXCLUDEEMPTY" and not values:
             query.excludes_empty = True
         elif keyword == b"SELECTED_LABELS" and values:
             query.selected_labels += values

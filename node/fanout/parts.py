@@ -60,10 +60,17 @@ class PartRequest(NamedTuple):
     imported: SlotSet | None = None
     excluded: Sequence[bytes] = ()
     argument: Any = None
+    revision: int = 0  # of the query
+
+    @property
+    def may_be_too_new(self) -> bool:
+        return self.argument is not None or self.revision > 0
 
     def encode(self) -> bytes:
-        """Encodes the request. Without an argument, earlier releases understand it."""
+        """Encodes the request. Earlier releases refuse a revision, and the oldest an argument too."""
         bitmap = None if self.imported is None else self.imported.bitmap()
+        if self.revision:
+            return pack((bitmap, self.excluded, self.argument, self.revision))
         if self.argument is not None:
             return pack((bitmap, self.excluded, self.argument))
         return b"" if bitmap is None else pack((bitmap, self.excluded))
@@ -74,11 +81,11 @@ class PartRequest(NamedTuple):
         if not data:
             return _OWN_SLOTS
         try:
-            bitmap, excluded, *argument = msgpack.unpackb(data)
+            bitmap, excluded, *rest = msgpack.unpackb(data)
             if bitmap is None:
-                return cls(None, (), *argument)
+                return cls(None, (), *rest)
             if all(type(each) is bytes for each in (bitmap, *excluded)):
-                return cls(SlotSet.from_bitmap(bitmap), list(excluded), *argument)
+                return cls(SlotSet.from_bitmap(bitmap), list(excluded), *rest)
         except (ValueError, TypeError):
             raise CommandError(SYNTAX) from None
         raise CommandError(SYNTAX)
@@ -117,10 +124,10 @@ class LocalShard(NamedTuple):
         )
 
     def encoded_part(self, query: Query, client: Client, argv: list[bytes], wanted: bytes) -> Steps[bytes]:
-        start_s = monotonic()
-        slots, *others = yield from self.part(
-            query, client, argv, PartRequest.decode(wanted), deadline_of(query)
-        )
+        start_s, request = monotonic(), PartRequest.decode(wanted)
+        if request.revision != query.revision:
+            raise OldNodeError
+        slots, *others = yield from self.part(query, client, argv, request, deadline_of(query))
         if monotonic() - start_s < SLICE_S:  # what is made quickly is small
             reply = bulk(pack([slots.bitmap(), *others]))
             if len(reply) > _UNCHARGED_BYTES:
@@ -270,9 +277,8 @@ class ClusterShards:
         if len(primaries) < len(self._shard.core.state.slot_owners()) and not self._query.allows_partial:
             return False
         self._parts, self._imported, self._refusal, self._received = kept, {}, INCOMPLETE, None
-        if (
-            yield from self._ask_all(dict.fromkeys(primaries, PartRequest(None, (), argument)), kept)
-        ) != _ALL_SLOTS:
+        request = PartRequest(None, (), argument, self._query.revision)
+        if (yield from self._ask_all(dict.fromkeys(primaries, request), kept)) != _ALL_SLOTS:
             return False
         moving: dict[str, list[int]] = {}
         for part in self._parts.values():
@@ -282,7 +288,7 @@ class ClusterShards:
             return True
         reported = [key for part in self._parts.values() for key in part.reported]
         wanted = {
-            target: PartRequest(SlotSet(slots), reported, argument)
+            target: request._replace(imported=SlotSet(slots), excluded=reported)
             for node_id, slots in moving.items()
             if (target := topology.address_of_node(node_id)) is not None
         }
@@ -317,7 +323,7 @@ class ClusterShards:
                 if not reply.startswith(b"-"):
                     bitmap, migrating, reported, content = yield from unpacked_bulk(reply, self._charge)
                     parts[node] = ShardResult(_slots_in(bitmap), migrating, reported, content)
-                elif wanted[node].argument is not None and reply[1:].startswith(_OF_OLD_NODES):
+                elif wanted[node].may_be_too_new and reply[1:].startswith(_OF_OLD_NODES):
                     raise OldNodeError
                 else:
                     self._refused(node, reply[1:-2])

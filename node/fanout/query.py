@@ -68,6 +68,13 @@ class _ShardedQuery(Protocol):
     def allows_partial(self) -> bool:
         """Whether a part that is missing or late is left out. If not, it is an error."""
 
+    @property
+    def revision(self) -> int:
+        """0, unless an earlier release would accept the request and read it differently.
+
+        Nodes exchange parts only if they agree on it. It is 1 for meanings that 0.12 introduced.
+        """
+
     def part(self, client: Client, scope: KeyScope) -> Steps[Any]:
         """Computes this node's part, which msgpack must be able to encode."""
 

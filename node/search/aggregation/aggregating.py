@@ -52,6 +52,10 @@ class PipelineQuery:
     def allows_partial(self) -> bool:
         return self._options.allows_partial
 
+    @property
+    def revision(self) -> int:
+        return self._options.revision
+
     def trace(self) -> list[Any]:
         """Returns the list that gets the iterators of the next part."""
         self._options.traces = []

@@ -109,7 +109,7 @@ class BatchQuery:
     Earlier releases know no batches: they ask for all keys, and send all.
     """
 
-    timeout_ms = 0
+    timeout_ms = revision = 0
     allows_partial = False
 
     def __init__(self, index: Index, progress: DeletionProgress | None) -> None:

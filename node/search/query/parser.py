@@ -403,7 +403,9 @@ class _Parser:
                 values.append(folded(word))
             elif quoted or other:
                 text, is_pattern = _quoted_tag(quoted) if quoted else self._tag(other, at)
-                if quoted and not (_QUOTED.fullmatch(quoted) and text == unescaped(quoted[1:-1])):
+                if quoted and _BACKSLASH in _ESCAPE_IN_QUOTES.sub(b"", quoted):
+                    self.options.revision, self.options.differs_from_earlier_releases = 1, True
+                elif quoted and not _QUOTED.fullmatch(quoted):
                     self.options.differs_from_earlier_releases = True
                 values.append(pattern_of(folded(text), b"*") if is_pattern else folded(text.strip()))
             else:

@@ -28,6 +28,8 @@ _TERMS_PER_STEP = 1024
 
 
 class _TermsQuery:
+    revision = 0
+
     def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
         self._index = search.find(client, command, index)
         self._options = QueryOptions(search.config)

@@ -31,6 +31,7 @@ def test_a_malformed_argument_is_refused(argument):
         (b'"ab"*', True),
         (b"$a $a", True),
         (rb'"c:\tmp"', True),
+        (rb'"c:\t"*', True),
         (rb'"c\:\\tmp"', False),
         (b'"a b"', False),
         (b"*$a*", False),
@@ -45,6 +46,7 @@ def test_tags_that_earlier_releases_take_literally_are_noted(client, tag, differ
         options.dialect, options.params = 2, {b"a": b"ab"}
         parse_query(b"@g:{%b}=>[KNN 1 @v $a]" % tag, schema, options)
         assert options.differs_from_earlier_releases == differs
+        assert options.revision == (rb":\t" in tag)
 
 
 @pytest.fixture
