@@ -365,5 +365,5 @@ declare(engine_handler(json_type), b"TYPE", -2, READONLY, "Returns the types of 
 declare(engine_handler(json_arrindex), b"ARRINDEX", -4, READONLY, "Returns where a value first occurs in the arrays at a path, or -1.")
 declare(
     engine_handler(json_debug), b"DEBUG", -2, READONLY, "Returns the memory in bytes of the values at a path, or a help text.",
-    keys=[key_at(2, RO)], route=Route.ANYWHERE,
+    keys=[key_at(2, RO | ACCESS)], route=Route.ANYWHERE,
 )

@@ -292,5 +292,5 @@ compiled(
 )
 compiled(
     engine_handler(ft_suglen), b"FT.SUGLEN", "Returns the number of suggestions in a dictionary.", arity=2,
-    flags=READONLY | Flag.MODULE, keys=[key_at(1, RO)], complexity="O(1)", **_SHARED,
+    flags=READONLY | Flag.MODULE, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **_SHARED,
 )

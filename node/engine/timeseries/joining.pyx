@@ -7,24 +7,29 @@ hold a decoded chunk, however short the reply.
 
 from libc.math cimport NAN
 from libc.stdint cimport int64_t
+from libc.stdlib cimport qsort
+from libc.string cimport memcmp
 
 from node.engine.command cimport engine_handler
 from node.engine.core.buffer cimport Buffer, append, close
+from node.engine.core.memory cimport allocate, free
 from node.engine.key_links cimport leaves_to_main
 from node.engine.request cimport Key, Request
 from node.engine.timeseries.buckets cimport NO_TIME
 from node.engine.timeseries.common cimport (
-    existing_series, has_too_many_empty, is_time, parse_aggregators, parse_ranges, reply_text, reply_values,
+    existing_series, has_too_many_empty, is_time, name_in, parse_aggregators, parse_ranges, reply_text, reply_values,
 )
+from node.engine.timeseries.labels cimport Name, is_same
 from node.engine.timeseries.ranges cimport Range, Rows, close_rows, next_row, open_rows
 from node.engine.timeseries.rules cimport view_of
 from node.engine.timeseries.value cimport Series
 
 from node.registry.keyspec import counted_keys
-from node.registry.spec import READONLY, RO, Flag, compiled
+from node.registry.spec import ACCESS, READONLY, RO, Flag, compiled
 
 cdef enum:
     KEYS_AT = 2
+    MENTIONS_MAX = 16  # of one key. Each reads the series again, and a filter may keep the reply too short to end that.
     COPY_RATIO = 4  # at most: a time and a value of one digit take 16 bytes here, and the value 4 in the reply
 
 
@@ -92,6 +97,32 @@ cdef void _reply_joined(Request request, const char* copied, Run* runs, int coun
     request.put_head(start, c"*", row_count)
 
 
+cdef int _compare_names(const void* first, const void* second) noexcept nogil:
+    cdef Name left = (<const Name*> first)[0], right = (<const Name*> second)[0]
+    if left.size != right.size:
+        return -1 if left.size < right.size else 1
+    return memcmp(left.start, right.start, left.size)
+
+
+cdef bint _has_few_repeats(Request request, int count) noexcept nogil:
+    """False if the request is refused."""
+    cdef int at
+    if count <= MENTIONS_MAX:
+        return True
+    if not request.has_memory(2 * sizeof(Name) * count):  # qsort may copy them
+        return False
+    cdef Name* names = <Name*> allocate(sizeof(Name) * count)
+    for at in range(count):
+        names[at] = name_in(request, KEYS_AT + at)
+    qsort(names, count, sizeof(Name), _compare_names)
+    for at in range(MENTIONS_MAX, count):
+        if is_same(names[at], names[at - MENTIONS_MAX]):
+            request.reply_error(b"ERR TSDB: a key may be named at most 16 times")
+            break
+    free(names)
+    return not request.error.size
+
+
 cdef int _join(Request request, bint is_reverse) noexcept nogil:
     cdef Buffer copied = Buffer(NULL, 0, 0), runs = Buffer(NULL, 0, 0)
     cdef const Series* series
@@ -104,6 +135,8 @@ cdef int _join(Request request, bint is_reverse) noexcept nogil:
     if count > request.argc - KEYS_AT - 2:
         return request.reply_error(b"ERR TSDB: numkeys keys and two timestamps are required")
     if not parse_ranges(request, KEYS_AT + <int> count, request.argc, <int> count, &wanted, &lists_at):
+        return 0
+    if not _has_few_repeats(request, <int> count):
         return 0
     wanted.is_reverse = is_reverse
     for at in range(<int> count if wanted.wants_latest else 0):
@@ -131,8 +164,8 @@ cdef int nrevrange(Request request) noexcept nogil:
 
 
 _JOINS = {
-    "arity": -5, "since": "8.10.0", "flags": READONLY | Flag.MODULE, "keys": [counted_keys(1, RO)], "group": "module",
-    "categories": ["timeseries"], "complexity": "O(K M), K: keys, M: rows; and that of TS.RANGE for each key",
+    "arity": -5, "since": "8.10.0", "flags": READONLY | Flag.MODULE, "keys": [counted_keys(1, RO | ACCESS)],
+    "group": "module", "categories": ["timeseries"], "complexity": "O(K M), K: keys, M: rows; and that of TS.RANGE for each key",
 }
 
 compiled(

@@ -23,7 +23,7 @@ from node.engine.timeseries.rules cimport source_of, target_of, view_of
 from node.engine.timeseries.value cimport KEEP_SUM, Rule, Series, last_sample, series_bytes
 
 from node.registry.keyspec import key as key_at
-from node.registry.spec import BLOCKING, READONLY, RO, Flag, compiled
+from node.registry.spec import ACCESS, BLOCKING, READONLY, RO, Flag, compiled
 
 cdef enum:
     INFO_FIELDS = 14
@@ -254,6 +254,7 @@ cdef int info(Request request) noexcept nogil:
     return 0
 
 
+# Redis declares these without ACCESS, so any permission for the key is enough.
 _READS = {"flags": READONLY | Flag.MODULE, "keys": [key_at(1, RO)], "group": "module"}
 _IN_RANGE = "O(N), N: samples in the chunks of the range"
 
@@ -272,7 +273,7 @@ compiled(
 compiled(
     engine_handler(read), b"TS.READ", "Returns the samples of a time series from a time on; with BLOCK, waits until there are enough.",
     arity=-3, since="8.10.0", complexity=_IN_RANGE, categories=["timeseries"], at_timeout=_without_block,
-    **_READS | {"flags": READONLY | BLOCKING | Flag.MODULE},
+    **_READS | {"flags": READONLY | BLOCKING | Flag.MODULE, "keys": [key_at(1, RO | ACCESS)]},
 )
 compiled(
     engine_handler(info), b"TS.INFO", "Returns the size, settings, labels and compaction rules of a time series.",

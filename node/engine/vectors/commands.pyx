@@ -280,15 +280,15 @@ compiled(
 )
 compiled(
     engine_handler(vcard), b"VCARD", "Returns how many members a vector set has, or 0 if the key is missing.",
-    arity=2, since="8.0.0", flags=READONLY | FAST | MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
+    arity=2, since="8.0.0", flags=READONLY | FAST | MODULE, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
     engine_handler(vdim), b"VDIM", "Returns how many dimensions the vectors of a set have.",
-    arity=2, since="8.0.0", flags=READONLY | FAST | MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
+    arity=2, since="8.0.0", flags=READONLY | FAST | MODULE, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
     engine_handler(vismember), b"VISMEMBER", "Returns whether a vector set has a member.",
-    arity=3, since="8.2.0", flags=READONLY | MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
+    arity=3, since="8.2.0", flags=READONLY | MODULE, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
     engine_handler(vemb), b"VEMB", "Returns the approximate vector of a member, or its raw stored form.",

@@ -226,7 +226,7 @@ READS = [key_at(1, RO | ACCESS)]
 
 compiled(
     engine_handler(vinfo), b"VINFO", "Returns the parameters of a vector set, and how many members it has.",
-    arity=2, since="8.0.0", flags=READONLY | FAST | Flag.MODULE, keys=[key_at(1, RO)], complexity="O(1)", **OF_VECTORS,
+    arity=2, since="8.0.0", flags=READONLY | FAST | Flag.MODULE, keys=[key_at(1, RO | ACCESS)], complexity="O(1)", **OF_VECTORS,
 )
 compiled(
     engine_handler(vlinks), b"VLINKS", "Returns a member's neighbours in each layer of the graph, highest layer first.",

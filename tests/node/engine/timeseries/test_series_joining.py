@@ -58,3 +58,11 @@ def test_bad_requests_are_refused(client: Any) -> None:
     }  # fmt: skip
     for line, message in refused.items():
         assert message in client.error("TS.NRANGE", *line.split()), line
+
+
+def test_a_key_may_be_named_16_times(client: Any) -> None:
+    keys = ["a", "b", "ab"]
+    for key in keys:
+        client.call("TS.ADD", key, 0, 1)
+    assert client.call("TS.NRANGE", 48, *keys * 16, "-", "+") == [[0, [b"1"] * 48]]
+    assert "at most 16 times" in client.error("TS.NRANGE", 49, *keys * 16, "b", "-", "+")
