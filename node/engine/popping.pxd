@@ -11,4 +11,6 @@ cdef struct Wanted:
     int64_t count
 
 
+cdef bint read_positive_count(Request request, int arg, int64_t* count) noexcept nogil
+cdef bint read_final_count(Request request, int arg, int64_t* count) noexcept nogil
 cdef bint read_wanted(Request request, int numkeys_at, const char* start, const char* end, Wanted* wanted) noexcept nogil

@@ -20,7 +20,7 @@ from node.engine.lists.value cimport (
     Cursor, big_list, drop_ends, item_before, list_length, next_item, open_cursor, push_items, shrink,
 )
 from node.engine.core.numbers cimport parse_integer, write_integer
-from node.engine.popping cimport Wanted, read_wanted
+from node.engine.popping cimport Wanted, read_positive_count, read_wanted
 from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, FAILED, Key, Request
 from node.engine.rewriting cimport PROPAGATED_COPIES
 
@@ -342,8 +342,8 @@ cdef bint _read_block(Request request, int arg, Block* block, int64_t* count, bi
         is_exact[0], is_bulk = request.arg_is(arg, b"exactly"), request.arg_is(arg + 2, b"bulk")
         if not (is_exact[0] or request.arg_is(arg, b"count")) or not (is_bulk or request.arg_is(arg + 2, b"obo")):
             return request.reply_syntax_error()
-        if not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], count) or count[0] < 1:
-            return request.reply_error(b"ERR count should be greater than 0")
+        if not read_positive_count(request, arg + 1, count):
+            return False
     block.keeps_order = is_bulk or block.from_left != block.to_left
     return True
 

@@ -14,6 +14,7 @@ from node.engine.command cimport engine_handler
 from node.engine.core.buffer cimport Buffer, append, close
 from node.engine.core.doubles cimport DOUBLE_BYTES_MAX
 from node.engine.core.numbers cimport parse_integer
+from node.engine.popping cimport read_final_count
 from node.engine.request cimport FAILED, Key, Request
 from node.engine.rewriting cimport PROPAGATED_COPIES, rewrite_integer, rewrite_text
 from node.engine.zsets.common cimport PAIRS, create_zset, drop_if_empty, find_zset, reply_member, reply_span
@@ -37,9 +38,11 @@ cdef struct Move:
 
 
 cdef bint _find_keys(Request request, Move* move) noexcept nogil:
-    """False if the request is refused."""
+    """False if the request is refused. As in LMOVE, the destination's type matters only if there is a source."""
     move.is_same = request.sizes[1] == request.sizes[2] and memcmp(request.argv[1], request.argv[2], request.sizes[1]) == 0
-    return find_zset(request, &move.source, 1) != FAILED and find_zset(request, &move.target, 2) != FAILED
+    if find_zset(request, &move.source, 1) == FAILED:
+        return False
+    return move.source.record == NULL or find_zset(request, &move.target, 2) != FAILED
 
 
 cdef inline bint _has_source(const Move* move) noexcept nogil:
@@ -90,24 +93,13 @@ cdef int _move_span(Request request, Move* move, Span span, bint reverse, const 
     return 0
 
 
-cdef bint _read_count(Request request, int arg, int64_t* count) noexcept nogil:
-    """Parses the optional COUNT that ends the request at argument `arg`; False if the request is refused."""
-    if request.argc == arg:
-        return True
-    if request.argc != arg + 2 or not request.arg_is(arg, b"count"):
-        request.reply_syntax_error()
-    elif not parse_integer(request.argv[arg + 1], request.sizes[arg + 1], count) or count[0] < 1:
-        request.reply_error(b"ERR count should be greater than 0")
-    return not request.error.size
-
-
 cdef int _move_end(Request request, bint blocks) noexcept nogil:
     cdef Move move
     cdef int64_t count = 1, length
     cdef bint highest = request.arg_is(3, b"max")
     if not highest and not request.arg_is(3, b"min"):
         return request.reply_syntax_error()
-    if (blocks and not request.may_wait_s(4)) or not _read_count(request, 4 + blocks, &count) or not _find_keys(request, &move):
+    if (blocks and not request.may_wait_s(4)) or not read_final_count(request, 4 + blocks, &count) or not _find_keys(request, &move):
         return 0
     if not _has_source(&move):
         request.waits = blocks and not move.is_same and not request.in_unit
@@ -125,7 +117,7 @@ cdef int zmove(Request request) noexcept nogil:
     cdef int64_t count = INT64_MAX
     if request.argc < 6 or not request.arg_is(3, b"byscore"):
         return _move_end(request, False)
-    if not read_scores(request, 4, 5, &scores) or not _read_count(request, 6, &count) or not _find_keys(request, &move):
+    if not read_scores(request, 4, 5, &scores) or not read_final_count(request, 6, &count) or not _find_keys(request, &move):
         return 0
     cdef Span span = score_span(move.source.record, &scores) if _has_source(&move) else Span(0, 0)
     if span.stop <= span.start:

@@ -66,6 +66,17 @@ def test_a_blocked_move_wakes_the_next(client: Any, new_client: Any, replica: An
     assert [replica.call("ZRANGE", key, 0, -1) for key in "abc"] == [[], [b"y"], [b"x"]]
 
 
+def test_the_type_of_the_destination_matters_only_with_a_source(client: Any, new_client: Any) -> None:
+    client.call("SET", "text", "v")
+    assert client.raw("ZMOVE", "a", "text", "MIN") == b"*-1\r\n"
+    assert client.raw("ZMOVEMEMBER", "a", "text", "MEMBERS", 1, "x") == b"*-1\r\n"
+    waiter = new_client()
+    assert waiter.raw("BZMOVE", "a", "text", "MIN", 0) is None
+    client.call("ZADD", "a", 1, "x")
+    assert waiter.transport.sent.startswith(b"-WRONGTYPE")
+    assert client.call("ZCARD", "a") == 1
+
+
 def test_a_move_that_cannot_succeed_does_not_block(client: Any) -> None:
     assert client.raw("BZMOVE", "a", "a", "MIN", 0) == b"*-1\r\n"
     client.call("MULTI")
