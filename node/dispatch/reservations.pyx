@@ -9,9 +9,10 @@ only read share their slots with all other reads.
 A reservation ends with EXEC or DISCARD, with its link, or when its lease runs out. The lease is counted in ticks of a timer,
 so a node that has stalled reads a waiting EXEC first. A new reservation never overtakes a request that waits for the same slot.
 
-`_RESERVE KEEP` is for reads that are answered at once. It outlasts its EXEC, until the coordinator releases it or the lease runs
-out. It also outlasts its link, whose loss the coordinator may notice too late. A planned failover waits for it. While writes are paused
-or held, and in the durable mode, it is an ordinary READ, since only a later EXEC proves that the node still has the slots.
+`_RESERVE KEEP` is for reads that are answered at once. It outlasts its EXEC, until the coordinator releases it or the lease
+runs out. It also outlasts its link, whose loss the coordinator may notice too late. A planned failover waits for it. While
+writes are paused or held, and in the durable mode, it is an ordinary READ, since only a later EXEC proves that the node
+still has the slots.
 
 A *fence* is a reservation of the whole node that excludes only other reservations. KEYS, DBSIZE and FLUSHALL raise one at
 every primary, so that each transaction runs wholly before or after them.
