@@ -7,6 +7,7 @@ While a slot moves key by key, its keys go only from the owner to the importing 
 again after the owner has answered. A key may then be seen twice, but is never missed.
 
 Transactions across shards are fenced off meanwhile (`node.dispatch.reservations`), so none is seen in part.
+A node's fence ends with its last answer, so the importing nodes must be known beforehand.
 
 Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster.
 """
@@ -30,7 +31,7 @@ from node.proxy.peers.retries import UNKNOWN
 from node.proxy.peers.topology import Address
 from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked, union_of
 from node.proxy.sessions.handlers import gathers
-from node.resp.encode import OK, ONE, array, command, integer
+from node.resp.encode import OK, array, command, integer
 
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
 _PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request. "
@@ -58,6 +59,8 @@ class _Sweep:
         self._harmless = harmless
         self._retry_budget = cluster.sender.retry_budget()
         self._fenced: set[PoolLink] = set()
+        self._lease_ms = cluster.sender.lease_ms()
+        self.asked_twice: set[Address] = set()  # the importing nodes of earlier attempts
         self.has_run = False  # on any node
         self.owners: list[_Part] = []
         self.importers: list[_Part] = []
@@ -80,7 +83,7 @@ class _Sweep:
         try:
             if self._requests and self._cluster.has_transactions and not await self._fence(primaries):
                 return False
-            return await self._cover(assigned, primaries) and await self._unfence()
+            return await self._cover(assigned, primaries)
         finally:
             while self._fenced:
                 send(self._fenced.pop(), self._cluster.pool.requests.unfence, 1)
@@ -88,7 +91,7 @@ class _Sweep:
     async def _fence(self, primaries: list[Address]) -> bool:
         """Goes in the same order as transactions do. False if a node has failed to answer."""
         cluster = self._cluster
-        request = cluster.pool.requests.encode(b"_RESERVE", b"FENCE", b"%d" % cluster.sender.lease_ms())
+        request = cluster.pool.requests.encode(b"_RESERVE", b"FENCE", b"%d" % self._lease_ms)
         for node in sorted(primaries, key=cluster.topology.node_ids().__getitem__):
             link = await cluster.sender.reach(cluster.pool, node, self._retry_budget)
             if link is None:
@@ -99,20 +102,8 @@ class _Sweep:
                     return False
         return True
 
-    async def _unfence(self) -> bool:
-        """False if a fence has ended too early."""
-        links, self._fenced, answers = self._fenced, set(), []
-
-        async def ask(link: PoolLink) -> None:
-            answers.append(await link.call(self._cluster.pool.requests.unfence, 1))
-
-        async with trio.open_nursery() as nursery:
-            for link in links:
-                nursery.start_soon(ask, link)
-        return all(each == [ONE] for each in answers)
-
     async def _cover(self, assigned: SlotSet, primaries: list[Address]) -> bool:
-        topology = self._cluster.topology
+        topology, fenced = self._cluster.topology, {link.node for link in self._fenced}
         self.owners = await self._ask_all({node: [] for node in primaries})
         covered = reduce(or_, [part.slots for part in self.owners], SlotSet())
         if assigned - covered or len(covered) != sum(len(part.slots) for part in self.owners):
@@ -123,8 +114,24 @@ class _Sweep:
                 if (target := topology.address_of_node(node_id)) is None:
                     return False
                 moving.setdefault(target, []).append(slot)
+        is_unfenced = not fenced & moving.keys() <= self.asked_twice
+        self.asked_twice |= moving.keys()
+        if is_unfenced:
+            return False
         self.importers = await self._ask_all(moving) if moving else []
-        return len(self.importers) == len(moving)
+        held = [await self._unfence(link) for link in list(self._fenced)]  # their imports have ended
+        return len(self.importers) == len(moving) and all(held)
+
+    async def _unfence(self, link: PoolLink) -> bool:
+        self._fenced.remove(link)
+        replies = await link.call(self._cluster.pool.requests.unfence, 1)
+        return replies is not None and self._has_held(replies[0])
+
+    def _has_held(self, unfenced: bytes) -> bool:
+        """After a fence has expired while slower nodes were at work, the next lasts longer."""
+        if unfenced != integer(1):
+            self._lease_ms *= 2
+        return unfenced == integer(1)
 
     async def _ask_all(self, imported: dict[Address, list[bytes]]) -> list[_Part]:
         parts: list[_Part] = []
@@ -154,12 +161,17 @@ class _Sweep:
             options = [b"DIGESTS", *imported] if self._with_digests else []
             requests = [encode(b"_COVERAGE"), *requests, encode(b"_COVERAGE", *options)]
         assumed = self._slots_of(node)
+        if is_fenced := link in self._fenced and bool(imported or node not in self.asked_twice):
+            self._fenced.remove(link)
+            requests.append(cluster.pool.requests.unfence)
         is_read = not cluster.is_write
         replies = await link.call(b"".join(requests), len(requests), is_read=is_read) if requests else [OK]
         if replies is None:
             raise NoLinkError(UNKNOWN if cluster.is_write and self._requests else None)
         checked([reply for reply in replies if reply != self._harmless])
         self.has_run = True
+        if is_fenced and not self._has_held(replies.pop()):
+            raise NoLinkError
         if not link.is_native:
             return _Part(replies[0], assumed & self._slots_of(node), {}, None, array([]))
         check_room(replies[-1:])
@@ -210,6 +222,7 @@ async def change_every_shard(cluster: ClusterClient, argv: list[bytes], harmless
     check, change = _Sweep(cluster, []), _Sweep(cluster, argv, harmless=harmless)
     replies: list[bytes] = []
     await check.complete()
+    change.asked_twice = check.asked_twice
     try:
         while True:
             is_complete = await change.attempt()

@@ -199,6 +199,20 @@ def test_commands_on_the_whole_keyspace_see_no_half_while_a_slot_is_open(start_c
     test_commands_on_the_whole_keyspace_see_no_half(cluster)
 
 
+@pytest.mark.extended
+def test_a_shard_may_take_longer_for_keys_than_the_fences_last(start_cluster):
+    cluster = start_cluster(*ON)
+    client, owner, pattern = cluster.connect(0, ("DBSIZE",)), cluster.admins[2], "*" + "a" * 40 + "b"
+    cluster.admins[0].ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)  # so fences last for 0.5 s
+    count = took_s = 0
+    while took_s < 0.7:
+        owner.pipeline(*[("SET", f"{{a}}{count + n}" + "a" * 2000, 1) for n in range(count + 250)])
+        count, since_s = 2 * count + 250, time.monotonic()
+        owner.ask("KEYS", pattern)
+        took_s = time.monotonic() - since_s
+    assert client.ask("KEYS", pattern) == []
+
+
 def test_a_reservation_expires_and_the_transaction_is_repeated(cluster):
     client, first = cluster.connect(3), in_order(cluster)[0]
     cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)
