@@ -51,6 +51,7 @@ class BaseSession(PooledSession):
     """What transactions and tracking use of a `Session`."""
 
     redirection: Redirection | None = None
+    follows_moves = False  # for WATCH
 
     @cached_property
     def sender(self) -> RetryingSender:

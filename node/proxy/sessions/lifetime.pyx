@@ -42,6 +42,9 @@ cdef class PooledSession(Routing):
         if not client.is_connected:
             self.close_pools()
 
+    def has_plain_link(self):
+        return any([not link.is_native for pool in self._pools.values() for link in pool.links.values()])
+
     cpdef close_pools(self):
         while self._pools:
             self._pools.popitem()[1].close()

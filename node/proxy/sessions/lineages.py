@@ -16,12 +16,16 @@ from gossip.state import ClusterState
 
 
 class SlotTransfer(NamedTuple):
-    """A move of slots to `lineage`. Their `bitmap` is made once for all listeners."""
+    """A move of slots to `lineage`. Their `bitmap` is made once for all listeners.
+
+    `has_new_owner` is False if only the lineage of their owner has become known.
+    """
 
     slots: SlotSet
     bitmap: bytes
     lineage: int | str
     is_lossless: bool
+    has_new_owner: bool
 
 
 class _Holding(NamedTuple):
@@ -93,8 +97,9 @@ class Lineages:
                 del self._holdings[earlier]
             else:
                 self._holdings[earlier] = held._replace(slots=held.slots - part)
-            is_lossless = earlier == to.node_id or not (held.is_in_shard_of(to) or held.primary.failed)
-            transfer = SlotTransfer(part, part.bitmap(), lineage, is_lossless)
+            has_new_owner = earlier != to.node_id
+            is_lossless = not (has_new_owner and (held.is_in_shard_of(to) or held.primary.failed))
+            transfer = SlotTransfer(part, part.bitmap(), lineage, is_lossless, has_new_owner)
             for listener in self.listeners:
                 listener(transfer)
 

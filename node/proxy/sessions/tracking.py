@@ -18,6 +18,7 @@ from node.proxy.peers.login import Login
 from node.proxy.peers.pool import LinkPool, PoolCallbacks, PoolLink
 from node.proxy.peers.topology import SELF, Address
 from node.proxy.sessions.base import BaseSession
+from node.proxy.sessions.lineages import SlotTransfer
 from node.proxy.sessions.redirection import FORGET_ALL
 
 
@@ -37,6 +38,7 @@ class Tracker:
         self._delayed: list[bytes] = []
         self._flushes: Counter[int] = Counter()  # by link ID, since the client last read
         self._flushed_at: tuple[int, bool] | None = None
+        deps.lineages.listen(self._transferred)
         if self._broadcasts or self._is_deaf:
             deps.watchers.add(self)
             deps.watchers.retry(self)
@@ -48,7 +50,13 @@ class Tracker:
 
     def close(self) -> None:
         self._deps.watchers.remove(self)
+        self._deps.lineages.listeners.discard(self._transferred)
         self._push(FORGET_ALL)
+
+    def _transferred(self, transfer: SlotTransfer) -> None:
+        """Redis and Valkey invalidate the keys that they delete, so no missing one whose slot leaves."""
+        if transfer.has_new_owner and self._session.has_plain_link():
+            self._push(FORGET_ALL)
 
     def follow(self) -> None:
         if self._is_deaf:  # its links bring nothing, and HELLO 3 does not replace them

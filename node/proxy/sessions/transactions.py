@@ -17,6 +17,7 @@ from node.proxy.peers.pool import PoolLink
 from node.proxy.peers.topology import Address
 from node.proxy.sessions.base import BaseSession
 from node.proxy.sessions.errors import across_slots
+from node.proxy.sessions.lineages import SlotTransfer
 from node.proxy.sessions.scatter import Scatter
 
 _NO_SLOT = -1
@@ -27,7 +28,7 @@ class WatchedKeys:
 
     def __init__(self) -> None:
         self.keys: dict[bytes, int] = {}  # with their slots
-        self.links: dict[int, PoolLink | None] = {}  # by slot; None if it has had several
+        self.links: dict[int, PoolLink | None] = {}  # by slot; None if it has had several, or has moved
         self.redirects: dict[int, Address] = {}
         self.used: set[PoolLink] = set()
 
@@ -54,6 +55,10 @@ def plan_watch(session: BaseSession, pieces: Pieces) -> Iterator[object]:
 def _record(session: BaseSession, watch: WatchedKeys, part: Part, has_asked: bool) -> None:
     session.watch, session.client.watches_remotely = watch, True
     watch.used.add(part.link)
+    if not (part.link.is_native or session.follows_moves) and session.client.is_connected:
+        session.follows_moves, listener = True, partial(_note_move, session)
+        session.deps.lineages.listen(listener)
+        session.closers.append(partial(session.deps.lineages.listeners.discard, listener))
     for key, slot in part.keys().items():
         if (
             watch.keys.setdefault(key, slot) != slot
@@ -62,6 +67,13 @@ def _record(session: BaseSession, watch: WatchedKeys, part: Part, has_asked: boo
             watch.links[watch.keys[key]] = None
         if has_asked:
             watch.redirects[slot] = part.link.node
+
+
+def _note_move(session: BaseSession, transfer: SlotTransfer) -> None:
+    """Redis and Valkey go on watching a missing key whose slot leaves, and the slot may return."""
+    if session.watch is not None and transfer.has_new_owner:
+        for slot in [each for each in session.watch.links if each in transfer.slots]:
+            session.watch.links[slot] = None
 
 
 def plan_exec(session: BaseSession, pieces: Pieces, slot: int | None, is_write: bool) -> Iterator[object]:

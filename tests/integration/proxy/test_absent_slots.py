@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
 
 from gossip.slots import key_slot
+from programs import program
+from shoal import testing
 from waiting import wait_until
+
+from .conftest import Connection
 
 pytestmark = pytest.mark.extended
 
@@ -228,3 +233,36 @@ def test_broadcasts_cover_a_primary_that_imports_its_first_slot(start_cluster):
     open_slot(cluster, 1, 3)
     assert cluster.connect(2).ask("SET", "c", 1) == b"OK"
     wait_until(lambda: cache.next() == [b"invalidate", [b"c"]])
+
+
+def test_a_slot_that_leaves_redis_ends_watches_and_caches(free_port):
+    port, config = free_port(), {"cluster-node-timeout": 15_000, "cluster-allow-replica-migration": "no"}
+    with testing.Cluster(shards=1, replicas=0, server=program("redis-server"), config=config) as setup:
+        redis, ours = setup.nodes[0], setup.start_node(server="shoal", config={"cluster-proxy-port": port})
+        setup.join(ours)
+
+        def connect():
+            return wait_until(lambda: Connection(port, ours.directory / "node.log"), not_yet=ConnectionError)
+
+        def epochs(name):
+            return {re.search(rb"%b:(\d+)" % name, node.call("CLUSTER", "INFO"))[1] for node in (redis, ours)}
+
+        def move(source, target):
+            """The source learns of it from the bus, so that the next claim has a higher epoch."""
+            wait_until(lambda: (len(epochs(b"my_epoch")), len(epochs(b"current_epoch"))) == (2, 1))
+            source_id, target_id = (node.call("CLUSTER", "MYID") for node in (source, target))
+            target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source_id)
+            target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target_id)
+            setup.settle()
+
+        watcher, cache = connect(), connect()
+        assert watcher.ask("WATCH", "c") == b"OK"
+        assert cache.pipeline(("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "c"))[1:] == [b"OK", None]
+        move(redis, ours)
+        assert cache.next() == [b"invalidate", None]
+        ours.call("SET", "c", 1)
+        ours.call("DEL", "c")
+        move(ours, redis)
+        assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None
+        watcher.socket.close()
+        cache.socket.close()
