@@ -31,8 +31,9 @@ from node.proxy.peers.retries import UNKNOWN
 from node.proxy.peers.topology import Address
 from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked, union_of
 from node.proxy.sessions.handlers import gathers
-from node.resp.encode import OK, array, command, integer
+from node.resp.encode import OK, ONE, array, command, integer
 
+_LEASES_MAX = 5
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
 _PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request. "
 
@@ -59,8 +60,9 @@ class _Sweep:
         self._harmless = harmless
         self._retry_budget = cluster.sender.retry_budget()
         self._fenced: set[PoolLink] = set()
-        self._lease_ms = cluster.sender.lease_ms()
+        self._importer_leases = 1
         self.asked_twice: set[Address] = set()  # the importing nodes of earlier attempts
+        self._has_lost_importer = False  # its fence has expired in this attempt
         self.has_run = False  # on any node
         self.owners: list[_Part] = []
         self.importers: list[_Part] = []
@@ -85,25 +87,31 @@ class _Sweep:
                 return False
             return await self._cover(assigned, primaries)
         finally:
+            if self._has_lost_importer:  # it has to outlast the slowest owner
+                if self._importer_leases == _LEASES_MAX:
+                    self._retry_budget.left_s = 0
+                self._importer_leases, self._has_lost_importer = _LEASES_MAX, False
             while self._fenced:
                 send(self._fenced.pop(), self._cluster.pool.requests.unfence, 1)
 
     async def _fence(self, primaries: list[Address]) -> bool:
         """Goes in the same order as transactions do. False if a node has failed to answer."""
         cluster = self._cluster
-        request = cluster.pool.requests.encode(b"_RESERVE", b"FENCE", b"%d" % self._lease_ms)
-        for node in sorted(primaries, key=cluster.topology.node_ids().__getitem__):
+        importers = self.asked_twice.intersection(cluster.topology.everyone())  # they may have no slots yet
+        for node in sorted({*primaries, *importers}, key=cluster.topology.node_ids().__getitem__):
             link = await cluster.sender.reach(cluster.pool, node, self._retry_budget)
             if link is None:
                 return False
             if isinstance(link, PoolLink) and link.is_native:
                 self._fenced.add(link)
+                lease_ms = cluster.sender.lease_ms() * (self._importer_leases if node in importers else 1)
+                request = cluster.pool.requests.encode(b"_RESERVE", b"FENCE", b"%d" % lease_ms)
                 if await link.call(request, 1) is None:
                     return False
         return True
 
     async def _cover(self, assigned: SlotSet, primaries: list[Address]) -> bool:
-        topology, fenced = self._cluster.topology, {link.node for link in self._fenced}
+        topology, has_fences = self._cluster.topology, bool(self._fenced)
         self.owners = await self._ask_all({node: [] for node in primaries})
         covered = reduce(or_, [part.slots for part in self.owners], SlotSet())
         if assigned - covered or len(covered) != sum(len(part.slots) for part in self.owners):
@@ -114,7 +122,7 @@ class _Sweep:
                 if (target := topology.address_of_node(node_id)) is None:
                     return False
                 moving.setdefault(target, []).append(slot)
-        is_unfenced = not fenced & moving.keys() <= self.asked_twice
+        is_unfenced = has_fences and not moving.keys() <= self.asked_twice
         self.asked_twice |= moving.keys()
         if is_unfenced:
             return False
@@ -125,13 +133,7 @@ class _Sweep:
     async def _unfence(self, link: PoolLink) -> bool:
         self._fenced.remove(link)
         replies = await link.call(self._cluster.pool.requests.unfence, 1)
-        return replies is not None and self._has_held(replies[0])
-
-    def _has_held(self, unfenced: bytes) -> bool:
-        """After a fence has expired while slower nodes were at work, the next lasts longer."""
-        if unfenced != integer(1):
-            self._lease_ms *= 2
-        return unfenced == integer(1)
+        return replies == [ONE]
 
     async def _ask_all(self, imported: dict[Address, list[bytes]]) -> list[_Part]:
         parts: list[_Part] = []
@@ -170,8 +172,9 @@ class _Sweep:
             raise NoLinkError(UNKNOWN if cluster.is_write and self._requests else None)
         checked([reply for reply in replies if reply != self._harmless])
         self.has_run = True
-        if is_fenced and not self._has_held(replies.pop()):
-            raise NoLinkError
+        if is_fenced and replies.pop() != ONE:
+            self._has_lost_importer |= bool(imported)
+            raise NoLinkError  # the fence has expired
         if not link.is_native:
             return _Part(replies[0], assumed & self._slots_of(node), {}, None, array([]))
         check_room(replies[-1:])

@@ -200,6 +200,18 @@ def test_commands_on_the_whole_keyspace_see_no_half_while_a_slot_is_open(start_c
 
 
 @pytest.mark.extended
+def test_commands_on_the_whole_keyspace_see_no_half_while_a_primary_imports_its_first_slot(start_cluster):
+    cluster, slot = start_cluster(*ON), key_slot(b"c")
+    cluster.admins[3].ask("CLUSTER", "RESET", "SOFT")
+    cluster.admins[3].ask("CLUSTER", "MEET", "127.0.0.1", cluster.nodes[0].port)
+    wait_until(lambda: all(each.ask("CLUSTER", "NODES").count(b"master") == 4 for each in cluster.admins))
+    wait_until(lambda: b"cluster_state:ok" in cluster.admins[3].ask("CLUSTER", "INFO"))
+    assert cluster.admins[3].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[1]) == b"OK"
+    assert cluster.admins[1].ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[3]) == b"OK"
+    test_commands_on_the_whole_keyspace_see_no_half(cluster)
+
+
+@pytest.mark.extended
 def test_a_shard_may_take_longer_for_keys_than_the_fences_last(start_cluster):
     cluster = start_cluster(*ON)
     client, owner, pattern = cluster.connect(0, ("DBSIZE",)), cluster.admins[2], "*" + "a" * 40 + "b"
