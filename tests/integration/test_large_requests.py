@@ -425,6 +425,8 @@ def test_a_command_needs_memory_for_what_it_propagates(ready_node, command):
     redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'stream', '>')"""
     for first in range(0, 50_000, 5000):
         client.call("EVAL", fill, 0, first)
+    # Writes are buffered during an fsync, and would free up to 30 MB after the limit is set.
+    wait_until(lambda: b"aof_buffer_length:0\r" in client.call("INFO", "persistence"))
     client.call("MEMORY", "PURGE")
     _limit(node.process.pid, 40 * MB)
     _error(client.call("SETRANGE", "new", 100 * MB, "v"))  # so that the node looks at its limit again
