@@ -24,62 +24,93 @@ from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES
 from ctl.render.console import say
 from ctl.text import one_line, without_urls
 
-CLUSTER_VERBS = {
-    "create": "Start a local cluster, or join running nodes to one.",
-    "status": "Show nodes, their slots and their state.",
-    "nodes": "List nodes with IDs, epochs and processes.",
-    "check": "List every problem; exit 1 when there is one.",
-    "doctor": "Compare a running cluster with the production checklist.",
-    "fix": "Repair what check finds; exit 1 if something is left.",
-    "autopilot": "Keep a cluster in its declared shape, unattended.",
-    "watch": "Watch nodes, slots, load and events, live.",
-    "hot-keys": "Track which keys cost most.",
-    "memory": "Show where the memory goes.",
-    "dashboard": "Show the cluster on a page in the browser, live.",
-    "explain": "Explain where a key or slot is, or the state of a node.",
-    "failover": "Promote a replica and measure the interruption.",
-    "reshard": "Move slots and their keys without downtime.",
-    "rebalance": "Balance the primaries with as few slot moves as possible.",
-    "add-node": "Add a node, or start a new one.",
-    "remove-node": "Remove a node without losing data.",
-    "voters": "Show or change the nodes that vote in a failover.",
-    "set-config": "Set directives on all nodes, or on none.",
-    "rotate-password": "Change a password without disrupting clients.",
-    "rotate-certificates": "Change certificates without disrupting clients.",
-    "upgrade": "Upgrade node by node without downtime.",
-    "backup": "Back up all shards at once into one directory.",
-    "restore": "Restore a backup into a cluster of any shape.",
-    "history": "List restorable times, flushes, or the changes to a key.",
-    "import": "Import keys from a server, a cluster or a file.",
-    "verify": "Compare the data with a source, or with the replicas.",
-    "apply": "Run a plan that was written with --out.",
-    "resume": "Finish an interrupted change.",
-    "rollback": "Undo an interrupted change.",
-    "adopt-copy": "Turn copied nodes into a separate cluster.",
-    "start": "Start the stopped nodes of a local cluster.",
-    "stop": "Stop the nodes of a local cluster.",
-    "destroy": "Stop a local cluster and remove its files.",
-    "logs": "Show the logs of a local cluster.",
-    "call": "Run a command on all or some nodes.",
+Sections = Mapping[str, Mapping[str, str]]
+"""The headings of a group's help, each with its verbs and their summaries."""
+
+
+def _ungrouped(sections: Sections) -> dict[str, str]:
+    return {verb: summary for verbs in sections.values() for verb, summary in verbs.items()}
+
+
+CLUSTER_SECTIONS = {
+    "Create and run": {
+        "create": "Start a local cluster, or join running nodes to one.",
+        "start": "Start the stopped nodes of a local cluster.",
+        "stop": "Stop the nodes of a local cluster.",
+        "logs": "Show the logs of a local cluster.",
+        "destroy": "Stop a local cluster and remove its files.",
+        "adopt-copy": "Turn copied nodes into a separate cluster.",
+    },
+    "Inspect": {
+        "status": "Show nodes, their slots and their state.",
+        "nodes": "List nodes with IDs, epochs and processes.",
+        "check": "List every problem; exit 1 when there is one.",
+        "doctor": "Compare a running cluster with the production checklist.",
+        "watch": "Watch nodes, slots, load and events, live.",
+        "dashboard": "Show the cluster on a page in the browser, live.",
+        "explain": "Explain where a key or slot is, or the state of a node.",
+        "hot-keys": "Track which keys cost most.",
+        "memory": "Show where the memory goes.",
+    },
+    "Scale and repair": {
+        "add-node": "Add a node, or start a new one.",
+        "remove-node": "Remove a node without losing data.",
+        "reshard": "Move slots and their keys without downtime.",
+        "rebalance": "Balance the primaries with as few slot moves as possible.",
+        "failover": "Promote a replica and measure the interruption.",
+        "voters": "Show or change the nodes that vote in a failover.",
+        "fix": "Repair what check finds; exit 1 if something is left.",
+        "autopilot": "Keep a cluster in its declared shape, unattended.",
+    },
+    "Configure and upgrade": {
+        "set-config": "Set directives on all nodes, or on none.",
+        "rotate-password": "Change a password without disrupting clients.",
+        "rotate-certificates": "Change certificates without disrupting clients.",
+        "upgrade": "Upgrade node by node without downtime.",
+        "call": "Run a command on all or some nodes.",
+    },
+    "Back up and import": {
+        "backup": "Back up all shards at once into one directory.",
+        "archive": "Archive every change, to restore any moment.",
+        "history": "List restorable times, flushes, or the changes to a key.",
+        "restore": "Restore a backup into a cluster of any shape.",
+        "import": "Import keys from a server, a cluster or a file.",
+        "verify": "Compare the data with a source, or with the replicas.",
+    },
+    "Planned and interrupted changes": {
+        "apply": "Run a plan that was written with --out.",
+        "resume": "Finish an interrupted change.",
+        "rollback": "Undo an interrupted change.",
+    },
 }
-SENTINEL_VERBS = {
-    "create": "Start a primary, its replicas and sentinels on this machine.",
-    "status": "Show servers, sentinels and their state.",
-    "check": "List every problem; exit 1 when there is one.",
-    "doctor": "Compare the servers with the production checklist.",
-    "failover": "Promote a replica and measure the interruption.",
-    "add": "Add a replica or a sentinel, or start one.",
-    "remove": "Remove a replica or a sentinel.",
-    "rotate-password": "Change a password without disrupting clients.",
-    "rotate-certificates": "Change certificates without disrupting clients.",
-    "apply": "Run a plan that was written with --out.",
-    "resume": "Finish an interrupted change.",
-    "rollback": "Undo an interrupted change.",
-    "start": "Start stopped local servers and sentinels.",
-    "stop": "Stop local servers and sentinels.",
-    "destroy": "Stop local servers and sentinels, and remove their files.",
-    "logs": "Show the logs of local servers and sentinels.",
+SENTINEL_SECTIONS = {
+    "Create and run": {
+        "create": "Start a primary, its replicas and sentinels on this machine.",
+        "start": "Start stopped local servers and sentinels.",
+        "stop": "Stop local servers and sentinels.",
+        "logs": "Show the logs of local servers and sentinels.",
+        "destroy": "Stop local servers and sentinels, and remove their files.",
+    },
+    "Inspect": {
+        "status": "Show servers, sentinels and their state.",
+        "check": "List every problem; exit 1 when there is one.",
+        "doctor": "Compare the servers with the production checklist.",
+    },
+    "Change": {
+        "add": "Add a replica or a sentinel, or start one.",
+        "remove": "Remove a replica or a sentinel.",
+        "failover": "Promote a replica and measure the interruption.",
+        "rotate-password": "Change a password without disrupting clients.",
+        "rotate-certificates": "Change certificates without disrupting clients.",
+    },
+    "Planned and interrupted changes": {
+        "apply": "Run a plan that was written with --out.",
+        "resume": "Finish an interrupted change.",
+        "rollback": "Undo an interrupted change.",
+    },
 }
+CLUSTER_VERBS = _ungrouped(CLUSTER_SECTIONS)
+SENTINEL_VERBS = _ungrouped(SENTINEL_SECTIONS)
 DRILL_VERBS = {
     "kill": "Kill a primary under load, start it again, and report.",
     "pause": "Pause a primary under load, resume it, and report.",
@@ -98,6 +129,7 @@ _PREFIXES = {
 }
 """A verb's module is its group's prefix and its name, unless `_MODULES` lists it."""
 _MODULES = {
+    "cluster archive": "ctl.backup.commands.archive",
     "cluster autopilot": "ctl.autopilot.commands",
     "cluster backup": "ctl.backup.commands.backup",
     "cluster dashboard": "ctl.dashboard.commands.dashboard",
@@ -113,7 +145,7 @@ _MODULES = {
     "shell": "ctl.shell.commands.shell",
     "simulate": "ctl.simulate.commands",
 }
-_LONG_RUNNING = ("autopilot", "backup", "dashboard", "import", "watch")
+_LONG_RUNNING = ("archive", "autopilot", "backup", "dashboard", "import", "watch")
 _COMPARISON = "ctl.verify.execute.successor"
 _IMPORTED_LATE = (_COMPARISON, "ctl.execute.change", "ctl.plan.change_file", "ctl.render.terminal")
 """Short verbs may do without these. The others import them at once: an upgrade may replace the files."""
@@ -247,9 +279,10 @@ def load_all_verbs() -> None:
 class LazyGroup(click.Group):
     """A group that imports each verb on first use. Help needs only the table."""
 
-    def __init__(self, name: str, help: str, verbs: Mapping[str, str]) -> None:
+    def __init__(self, name: str, help: str, sections: Sections) -> None:
         super().__init__(name, help=help, epilog=EXIT_STATUSES, no_args_is_help=True)
-        self.verbs = verbs
+        self.sections = sections
+        self.verbs = _ungrouped(sections)
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
         return list(self.verbs)
@@ -276,8 +309,10 @@ class LazyGroup(click.Group):
         ]
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
-        with formatter.section("Commands"):
-            formatter.write_dl(list(self.verbs.items()))
+        width = max(map(len, self.verbs))
+        for heading, verbs in self.sections.items():
+            with formatter.section(heading):
+                formatter.write_dl([(verb.ljust(width), summary) for verb, summary in verbs.items()])
 
 
 class LazyVerb(click.Command):
@@ -363,12 +398,12 @@ def cli() -> None:
     """Create, watch and repair clusters of Shoal, Redis or Valkey nodes."""
 
 
-cli.add_command(LazyGroup("cluster", "Manage a whole cluster.", CLUSTER_VERBS))
-cli.add_command(LazyGroup("sentinel", "Manage a primary that sentinels watch.", SENTINEL_VERBS))
+cli.add_command(LazyGroup("cluster", "Manage a whole cluster.", CLUSTER_SECTIONS))
+cli.add_command(LazyGroup("sentinel", "Manage a primary that sentinels watch.", SENTINEL_SECTIONS))
 cli.add_command(LazyVerb("shell", help="Run commands on a cluster or a server."))
-cli.add_command(LazyGroup("drill", "Rehearse failures under load, and report.", DRILL_VERBS))
+cli.add_command(LazyGroup("drill", "Rehearse failures under load, and report.", {"Commands": DRILL_VERBS}))
 cli.add_command(LazyVerb("simulate", help="Predict what a failure would do; exit 1 if slots stay down."))
-cli.add_command(LazyGroup("node", "Run a single node.", NODE_VERBS))
+cli.add_command(LazyGroup("node", "Run a single node.", {"Commands": NODE_VERBS}))
 
 
 @cli.command("version")

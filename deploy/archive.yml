@@ -3,6 +3,6 @@
 
 services:
   backup:
-    entrypoint: [ctl, cluster, backup, --follow, --keep-changes, 2d]
+    entrypoint: [ctl, cluster, archive, --keep-changes, 2d]
     # Time for the last upload.
     stop_grace_period: 30s

@@ -46,9 +46,9 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          command: [ctl, cluster, backup]
+          command: [ctl, cluster, archive]
           args: [
-            /backups/shoal, --follow, --keep-changes, 2d,
+            /backups/shoal, --keep-changes, 2d,
             --keep-last, "3", --keep-daily, "7", --keep-weekly, "4", --test-restore]
           env:
             - name: SHOAL_ADDR

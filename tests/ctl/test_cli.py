@@ -49,6 +49,21 @@ def test_the_summary_of_a_drill_is_the_first_line_of_its_help(verb: str) -> None
     assert "--json" in result.output
 
 
+@pytest.mark.parametrize("group", ["cluster", "sentinel"])
+def test_help_groups_the_verbs_under_headings(group: str) -> None:
+    output = ctl(group, "--help").output
+    assert "\nCreate and run:\n  create " in output
+    assert "\nInspect:\n  status " in output
+
+
+def test_backup_and_archive_each_show_only_their_own_options() -> None:
+    backup, archive = (ctl("cluster", verb, "--help").output for verb in ("backup", "archive"))
+    assert "--follow" not in backup
+    options = ["--keep-changes", "--store-every", "--keep-daily", "--max-lag", "--dry-run", "--html"]
+    assert [each for each in options if each in archive] == options[:3]
+    assert [each for each in options if each in backup] == options[2:]
+
+
 def test_help_lists_every_verb_and_the_statuses() -> None:
     output = ctl("cluster", "--help").output
     assert all(verb in output for verb in CLUSTER_VERBS)

@@ -94,7 +94,7 @@ def archiver_options(root: Path) -> list[str]:
     [line] = re.findall(r"^ExecStart=(.*)$", text, re.MULTILINE)
     for name, value in re.findall(r'^Environment="?(\w+)=(.*?)"?$', text, re.MULTILINE):
         line = line.replace(f"${name}", value)
-    assert line.startswith("/opt/shoal/bin/ctl cluster backup /var/lib/shoal-backup --follow ")
+    assert line.startswith("/opt/shoal/bin/ctl cluster archive /var/lib/shoal-backup ")
     return line.split()[4:]
 
 
@@ -119,6 +119,7 @@ def test_kubernetes_runs_the_archiver_in_the_pod_of_the_cron_job(root: Path) -> 
     expected = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     del expected["restartPolicy"]
     [container] = expected["containers"]
+    container["command"][-1] = "archive"
     container |= {"name": "archive", "args": [container["args"][0], *archiver_options(root)]}
     assert deployment["spec"]["template"]["spec"] == expected
 
@@ -129,7 +130,7 @@ def test_compose_runs_the_same_archiver(root: Path) -> None:
         for name in ("backup.yml", "archive.yml")
     )
     line = " ".join([*archive["entrypoint"], *backup["command"]]).replace("/data/backups --every 1d", "")
-    assert line.split() == ["ctl", "cluster", "backup", *archiver_options(root)]
+    assert line.split() == ["ctl", "cluster", "archive", *archiver_options(root)]
 
 
 def test_an_init_process_reaps_the_nodes_of_restore_tests(root: Path) -> None:

@@ -1,4 +1,4 @@
-"""`ctl cluster backup --follow` in a process of its own, which a test can kill.
+"""`ctl cluster archive` in a process of its own, which a test can kill.
 
 with Archiver(tmp_path / "backups", "--addr", cluster.nodes[0].address) as archiver:
     ...  # write
@@ -77,7 +77,7 @@ class Archiver(ArchiveFolder):
     def __init__(self, folder: Path, *options: object, store: ObjectStore | None = None) -> None:
         """`store` is only for reading the archive here; ctl gets its commands from `options`."""
         super().__init__(folder, store)
-        self._command = ["cluster", "backup", str(folder), "--follow", *map(str, options)]
+        self._command = ["cluster", "archive", str(folder), *map(str, options)]
         self._log = folder.with_name(f"{folder.name}.log")
 
     def __enter__(self) -> Self:

@@ -7,10 +7,11 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterator
+from itertools import groupby
 
 import click
 
-from ctl.cli import cli
+from ctl.cli import LazyGroup, cli
 from ctl.commands.common import SharedOption
 from ctl.errors import EXIT_STATUSES
 from tools.docs.markup import code_block, code_list, descriptions, escape, heading_link, table
@@ -27,7 +28,10 @@ def blocks() -> Iterator[str]:
     common = _common_options(verbs)
     yield "# ctl reference"
     yield _INTRODUCTION
-    yield table(("verb", "what it does"), ((heading_link(ctx.command_path), _summary(ctx)) for ctx in verbs))
+    for title, section in groupby(verbs, _section):
+        yield table(
+            (title, "what it does"), ((heading_link(ctx.command_path), _summary(ctx)) for ctx in section)
+        )
     yield "## Exit status"
     yield table(("status", "meaning"), re.findall(r"(?m)^ +(\d+) +(.+)", EXIT_STATUSES))
     yield "## Common options"
@@ -55,13 +59,22 @@ def _verbs(ctx: click.Context) -> Iterator[click.Context]:
         yield from _verbs(child) if isinstance(command, click.Group) else [child]
 
 
+def _section(ctx: click.Context) -> str:
+    """The verb's heading in its group's help."""
+    group = ctx.parent.command if ctx.parent else None
+    if not isinstance(group, LazyGroup) or len(group.sections) == 1:
+        return "other verbs"
+    heading = next(heading for heading, verbs in group.sections.items() if ctx.info_name in verbs)
+    return f"{group.name}: {heading.lower()}"
+
+
 def _summary(ctx: click.Context) -> str:
     return next(_paragraphs(ctx.command.help or "")).split(". ")[0].rstrip(".")
 
 
 def _options(ctx: click.Context) -> list[click.Option]:
-    """Leaves out the --yes that is ignored by verbs that never ask."""
-    options = [each for each in ctx.command.params if isinstance(each, click.Option)]
+    """Leaves out hidden options, and the --yes that is ignored by verbs that never ask."""
+    options = [each for each in ctx.command.params if isinstance(each, click.Option) and not each.hidden]
     return [each for each in options if each.expose_value or each.name != "yes"]
 
 

@@ -2,72 +2,56 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
-import trio
 
+from ctl.backup.commands.archive import archive_until_stopped
 from ctl.backup.commands.check import AgeLimits, check_folder, check_one, list_folder, show_one
 from ctl.backup.commands.options import (
     archive_options,
-    archive_settings_of,
     keep_of,
     keep_options,
+    max_age_option,
+    request_of,
+    schedule_of,
     seconds,
-    store_of,
+    snapshot_options,
     store_options,
 )
 from ctl.backup.commands.series import BackupLoop, require_exact
-from ctl.backup.execute.archive.archiver import ArchiveJob, archive
 from ctl.backup.execute.files import check_new, remove_abandoned
-from ctl.backup.execute.schedule import RestoreTest, Schedule
+from ctl.backup.execute.schedule import RestoreTest
 from ctl.backup.execute.segments.folder import has_archive
 from ctl.backup.execute.series import is_folder_of_backups, require_unlocked
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest, plan_backup, take_backup
-from ctl.backup.plan.archive.events import Event
 from ctl.backup.plan.backup import Manifest
-from ctl.backup.plan.series import DAY_S, SavedBackup
+from ctl.backup.plan.series import SavedBackup
 from ctl.backup.render import report as show
-from ctl.backup.render.archiver import event_line
 from ctl.backup.render.page import backup_page
-from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
+from ctl.commands.common import ENDS, Verb, json_option, run, target_options
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.commands.successors import replica_comparison
 from ctl.errors import UsageError
-from ctl.execute.fleet import concurrently
-from ctl.execute.local.cluster import server_command
 from ctl.render import json_output
 from ctl.render.console import say, stdout
 
-DAILY_S = 26 * 3600.0
-"""One day, plus some time for the backup itself."""
 EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-restore"
 
 
 @click.command("backup", cls=Verb, example=EXAMPLE)
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
-@click.option("--from-replicas", is_flag=True, help="Read the data from replicas, not primaries.")
-@click.option("--test-restore", is_flag=True, help="Restore it into temporary nodes, and compare.")
-@click.option("--server", metavar="CMD", help="Server program for --test-restore.  [default: Shoal]")
-@click.option("--follow", is_flag=True, help="Keep archiving every change, for `restore --at`.")
+@snapshot_options
 @keep_options
 @click.option("--every", type=seconds, metavar="TIME", help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
-@click.option(
-    "--max-age",
-    type=seconds,
-    metavar="TIME",
-    help="Maximum age of the last good backup, for --list, `status` and metrics.  "
-    "[default: twice --every, or 26h]",
-)
+@max_age_option
 @store_options
-@archive_options
+@click.option("--follow", is_flag=True, hidden=True)
+@archive_options(hidden=True)
 @click.option("--verify", "verify_only", is_flag=True, help="Only check what is in DIR.")
 @click.option("--list", "list_only", is_flag=True, help="Only list the backups in DIR.")
 @click.option(
@@ -76,15 +60,7 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
     metavar="TIME",
     help="With --list, fail if the archive of changes is further behind.",
 )
-@click.option("--ignore-maxmemory", is_flag=True, help="Go on even if a node may evict keys for the sync.")
 @click.option("--dry-run", is_flag=True, help="Show which node would provide what.")
-@click.option(
-    "--timeout",
-    default=60.0,
-    type=click.FloatRange(0.1),
-    show_default=True,
-    help="Seconds to wait for a silent node.",
-)
 @html_option
 @target_options
 @json_option
@@ -99,32 +75,25 @@ def command(where: Path, **options: Any) -> None:
     With --keep-…, --every or --store-with, DIR is a folder with a series of backups, each named
     by its time. Old ones are removed only after a new one has succeeded.
 
-    With --follow, ctl runs until it is stopped. It adds a backup to the series every day (or --every), and
-    archives all changes in between, so that `ctl cluster restore DIR --at TIME` can restore any moment.
+    `ctl cluster archive` also keeps the changes between backups, so that any moment can be restored.
     """
     where = Path(where.absolute())
-    keep, store, settings = keep_of(options), store_of(options), archive_settings_of(options)
-    test = RestoreTest(server_command(options["server"]), store) if options["test_restore"] else None
-    if options["server"] and test is None:
-        raise UsageError("--server is for --test-restore", "Add it, or leave --server out.")
-    if options["max_lag"] and not options["list_only"]:
-        raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
-    every_s = options["every"]
-    max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
-    schedule = Schedule(where, keep, store, test, max_age_s, settings.keep_changes_s)
+    _check_combination(options)
     if options["follow"]:
-        _follow(ArchiveJob(partial(_request, where, options), schedule, every_s or DAY_S, settings), options)
+        archive_until_stopped(where, options)
         return
+    schedule = schedule_of(where, options)
+    store, test, every_s = schedule.store, schedule.test, options["every"]
     if options["verify_only"] or options["list_only"]:
         _only_look(where, test, store, options)
         return
-    repeats = bool(keep or store.store or options["every"])
+    repeats = bool(keep_of(options) or store.store or every_s)
     if not repeats:
         _check_max_age(options)
         check_new(where)
     if options["html"] is not None:
         require_writable([options["html"]])
-    ask = replace(_request(where, options), compare=replica_comparison())
+    ask = replace(request_of(where, options), compare=replica_comparison())
     if options["dry_run"]:
         require_unlocked(where)
         _show_sources(ask, as_json=options["as_json"])
@@ -134,41 +103,19 @@ def command(where: Path, **options: Any) -> None:
         _take_one(ask, test, options["html"], as_json=options["as_json"])
 
 
-def _request(where: Path, options: Mapping[str, Any]) -> BackupRequest:
-    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
-    return BackupRequest(
-        cluster.seeds,
-        cluster.credentials,
-        where,
-        options["from_replicas"],
-        options["timeout"],
-        ignore_maxmemory=options["ignore_maxmemory"],
-    )
-
-
-def _follow(job: ArchiveJob, options: Mapping[str, Any]) -> None:
+def _check_combination(options: Mapping[str, Any]) -> None:
+    """Raises UsageError for an option that belongs to another job."""
+    if options["max_lag"] and not options["list_only"]:
+        raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
     others = {"verify_only": "--verify", "list_only": "--list", "dry_run": "--dry-run", "html": "--html"}
     for name, option in others.items():
-        if options[name]:
+        if options[name] and options["follow"]:
             raise UsageError(f"{option} cannot be combined with --follow", "Leave one of them out.")
-
-    def log(event: Event) -> None:
-        say(event_line(event, round(time.time() * 1000), job.schedule.folder, as_json=options["as_json"]))
-
-    stop = trio.Event()
-
-    async def work() -> None:
-        with trio.CancelScope(shield=True):
-            await archive(job, log, stop)
-
-    async def stop_on_signal() -> None:
-        try:
-            await trio.sleep_forever()
-        finally:
-            stop.set()
-
-    with suppress(KeyboardInterrupt):  # a signal is the normal way to end
-        run(lambda: concurrently([work, stop_on_signal]), ends=ENDS)
+    for name, option in {"keep_changes": "--keep-changes", "store_every": "--store-every"}.items():
+        if options[name] and not options["follow"]:
+            raise UsageError(
+                f"{option} is for the verb archive", "Use `ctl cluster archive DIR`, or leave the option out."
+            )
 
 
 def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, options: Mapping[str, Any]) -> None:

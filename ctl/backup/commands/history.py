@@ -40,7 +40,7 @@ from ctl.text import quoted
 def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **options: Any) -> None:
     """List restorable times, flushes, or the changes to a key.
 
-    FOLDER is that of `ctl cluster backup --follow`; no cluster has to run. Each command is listed with the
+    FOLDER is that of `ctl cluster archive`; no cluster has to run. Each command is listed with the
     last restorable time before it, for `ctl cluster restore --at`.
 
     Commands appear as replicas receive them. A script shows as its writes. With --key, expiry, eviction and

@@ -1,22 +1,29 @@
-"""Options of `backup` and `restore` for backup folders and object stores."""
+"""Options that `backup`, `archive`, `history` and `restore` share."""
 
 from __future__ import annotations
 
 import os
 import re
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
 from ctl.backup.execute.archive.writer import STORE_EVERY_S, ArchiveSettings
+from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.store import FILE_TIMEOUT_S, ObjectStore
+from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.times import UNIT_SECONDS
 from ctl.backup.plan.series import Retention
+from ctl.commands.common import target
 from ctl.errors import UsageError
+from ctl.execute.local.cluster import server_command
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
+DAILY_S = 26 * 3600.0
+"""One day, plus some time for the backup itself."""
 _duration = re.compile(r"(\d+(?:\.\d+)?)([smhdw])").fullmatch
 
 
@@ -26,6 +33,56 @@ def seconds(text: str | float) -> float:
     if found is None or not float(found[1]):
         raise click.BadParameter(f"{text!r} is not a duration. Write 90m, 6h or 1d.")
     return float(found[1]) * UNIT_SECONDS[found[2]]
+
+
+def snapshot_options(function: Decorated) -> Decorated:
+    """Adds the options for how each backup is taken and tested."""
+    for option in reversed(
+        (
+            click.option("--from-replicas", is_flag=True, help="Read the data from replicas, not primaries."),
+            click.option(
+                "--test-restore", is_flag=True, help="Restore it into temporary nodes, and compare."
+            ),
+            click.option(
+                "--server", metavar="CMD", help="Server program for --test-restore.  [default: Shoal]"
+            ),
+            click.option(
+                "--ignore-maxmemory", is_flag=True, help="Go on even if a node may evict keys for the sync."
+            ),
+            click.option(
+                "--timeout",
+                default=60.0,
+                type=click.FloatRange(0.1),
+                show_default=True,
+                help="Seconds to wait for a silent node.",
+            ),
+        )
+    ):
+        function = option(function)
+    return function
+
+
+def request_of(where: Path, options: Mapping[str, Any]) -> BackupRequest:
+    cluster = target(options["addr"], options["directory"], options["user"], options["password"])
+    return BackupRequest(
+        cluster.seeds,
+        cluster.credentials,
+        where,
+        options["from_replicas"],
+        options["timeout"],
+        ignore_maxmemory=options["ignore_maxmemory"],
+    )
+
+
+def schedule_of(where: Path, options: Mapping[str, Any]) -> Schedule:
+    """Raises UsageError for options that do not go together."""
+    store = store_of(options)
+    test = RestoreTest(server_command(options["server"]), store) if options["test_restore"] else None
+    if options["server"] and test is None:
+        raise UsageError("--server is for --test-restore", "Add it, or leave --server out.")
+    every_s = options["every"]
+    max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
+    return Schedule(where, keep_of(options), store, test, max_age_s, options["keep_changes"])
 
 
 def keep_options(function: Decorated) -> Decorated:
@@ -41,34 +98,39 @@ def keep_options(function: Decorated) -> Decorated:
     return function
 
 
+def max_age_option(function: Decorated) -> Decorated:
+    text = (
+        "Maximum age of the last good backup, for `backup --list`, `status` and metrics.  "
+        "[default: twice --every, or 26h]"
+    )
+    return click.option("--max-age", type=seconds, metavar="TIME", help=text)(function)
+
+
 def keep_of(options: Mapping[str, Any]) -> Retention:
     return Retention(*(options[f"keep_{name}"] or 0 for name in ("last", "daily", "weekly", "monthly")))
 
 
-def archive_options(function: Decorated) -> Decorated:
+def archive_options(*, hidden: bool = False) -> Callable[[Decorated], Decorated]:
     """Adds the options that `archive_settings_of` reads."""
     keep = click.option(
         "--keep-changes",
         type=seconds,
         metavar="TIME",
-        help="With --follow, how far back changes are kept.  [default: to the oldest backup]",
+        hidden=hidden,
+        help="How far back changes are kept.  [default: to the oldest backup]",
     )
     upload = click.option(
         "--store-every",
         type=seconds,
         metavar="TIME",
-        help="With --follow, how often changes are put into the store.  [default: 1m]",
+        hidden=hidden,
+        help="How often changes are put into the store.  [default: 1m]",
     )
-    return keep(upload(function))
+    return lambda function: keep(upload(function))
 
 
 def archive_settings_of(options: Mapping[str, Any]) -> ArchiveSettings:
     """Raises UsageError for an option that would have no effect."""
-    for name in ("keep_changes", "store_every"):
-        if options[name] and not options["follow"]:
-            raise UsageError(
-                f"--{name.replace('_', '-')} is for --follow", "Add it, or leave the option out."
-            )
     if options["store_every"] and not options["store_with"]:
         raise UsageError("--store-every needs a store", "Give --store-with COMMAND.")
     return ArchiveSettings(options["keep_changes"], options["store_every"] or STORE_EVERY_S)

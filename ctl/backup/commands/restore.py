@@ -61,7 +61,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     """Restore a backup into a cluster of any shape.
 
     DIR is a backup, or a folder of them: then the latest good one is restored. --at and --before-flush need
-    the folder of `backup --follow`. Everything is checked before the first key is written.
+    the folder of `ctl cluster archive`. Everything is checked before the first key is written.
 
     The cluster has to be empty unless --replace or --skip-existing says which values to keep; a pattern
     implies --skip-existing. No key is deleted.

@@ -1,4 +1,4 @@
-"""The log of `backup --follow`: one line per event, as text or as JSON."""
+"""The log of `ctl cluster archive`: one line per event, as text or as JSON."""
 
 from __future__ import annotations
 

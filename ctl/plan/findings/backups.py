@@ -31,7 +31,7 @@ def archive_behind(inspection: Inspection) -> Iterator[Finding]:
             "archive-behind",
             f"the archive of changes is {span(lag_s)} behind",
             "The archiver is down, or cannot read or store the changes. They may not be restorable.",
-            action="Check the log of ctl cluster backup --follow. If it was stopped for good: "
+            action="Check the log of ctl cluster archive. If it was stopped for good: "
             "ctl cluster call CONFIG SET cluster-archived-until 0",
         )
 

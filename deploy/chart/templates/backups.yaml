@@ -12,9 +12,9 @@ shareProcessNamespace: true
 containers:
   - name: {{ ternary "archive" "backup" $isArchive }}
     {{- include "shoal.container" . | nindent 4 }}
-    command: [ctl, cluster, backup]
+    command: [ctl, cluster, {{ ternary "archive" "backup" $isArchive }}]
     args: [
-      /backups/shoal,{{ if $isArchive }} --follow, --keep-changes, 2d,{{ end }}
+      /backups/shoal,{{ if $isArchive }} --keep-changes, 2d,{{ end }}
       --keep-last, "3", --keep-daily, "7", --keep-weekly, "4", --test-restore]
     env:
       - name: SHOAL_ADDR

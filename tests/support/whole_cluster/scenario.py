@@ -37,9 +37,10 @@ class Setup:
     autopilot: bool = False
     slow_snapshots: bool = False  # saves, syncs, reshards and backups stay open while clients write
     compression: bool = False  # of every eligible string; a node that restarts in a round is not forced
+    idle_times: bool = False  # every key records when it was last used
     minimum_copies: int = 2  # of a durable write
     full_coverage: bool = True  # a shard without a primary stops the others
-    archive: str = ""  # `ctl cluster backup --follow` runs, with this value of --every
+    archive: str = ""  # `ctl cluster archive` runs, with this value of --every
     live_import: str = ""  # another cluster follows this one by "replication" or "notifications"
 
     __repr__ = _as_code

@@ -1,4 +1,4 @@
-"""`backup --follow`: runs the links, the rounds of checkpoints, the backups and the uploads side by side.
+"""`ctl cluster archive`: runs the links, the rounds of checkpoints, the backups and the uploads side by side.
 
 Once it has started, only a log that cannot be written stops it. Everything else is reported and retried.
 A full disk stops it only if the retention and the store cannot make room.

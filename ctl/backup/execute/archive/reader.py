@@ -62,7 +62,7 @@ async def open_archive(
                 archive.leave_out(read_damage(folder))
             yield archive
             return
-        hint = "Give the folder of `ctl cluster backup --follow`, or --fetch-with COMMAND if it is lost."
+        hint = "Give the folder of `ctl cluster archive`, or --fetch-with COMMAND if it is lost."
         if not store.fetch:
             raise UsageError(f"{folder} has no archive of changes", hint)
         try:

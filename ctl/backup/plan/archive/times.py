@@ -151,7 +151,7 @@ def restorable_range(index: ArchiveIndex) -> tuple[int, int]:
         require_intact(index)
         raise CtlError(
             "the archive has no restorable time yet",
-            "Wait until `ctl cluster backup --follow` has finished its first backup.",
+            "Wait until `ctl cluster archive` has finished its first backup.",
         )
     return index.periods[0].first_ms, index.periods[-1].last_ms
 

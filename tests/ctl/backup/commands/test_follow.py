@@ -1,4 +1,4 @@
-"""`backup --follow` on real nodes. Writes are increments, so a byte that is lost or logged twice shows."""
+"""`archive` on real nodes. Writes are increments, so a byte that is lost or logged twice shows."""
 
 from __future__ import annotations
 
