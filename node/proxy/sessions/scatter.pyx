@@ -131,6 +131,8 @@ cdef class Scatter:
         if refusal and refusal.node and refusal.slot not in self.redirects:
             if (node := self._session.deps.links.topology.named(*refusal.node)) is not None:
                 self.redirects[refusal.slot], self.asks = node, self.asks or refusal.asks
+                if self._session.watch is not None:
+                    self._session.watch.note_request(refusal.slot, node)
                 return
         yield partial(self._pause, part.slot, refusal)
 

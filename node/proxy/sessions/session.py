@@ -123,6 +123,8 @@ class Session(BaseSession):
         self.deps.lineages.refresh()  # a new link may lead to a new process
         if slot_request.is_write and receipt.link is not None:
             self.note_write(slot_request.slot, receipt.link)
+        if self.watch is not None and receipt.link is not None:
+            self.watch.note_request(slot_request.slot, receipt.link.node)
         return receipt.reply
 
     def note_write(self, slot: int, link: PoolLink) -> None:

@@ -36,6 +36,14 @@ class WatchedKeys:
         """Whether each watched slot would be served by the link that watches it."""
         return all(self.links.get(slot, p.link) is p.link for p in parts for slot in p.keys().values())
 
+    def note_request(self, slot: int, node: Address) -> None:
+        """The client may see a watched key at an importing node, and the move may then be given up.
+
+        Redis and Valkey would go on watching that key as a missing one.
+        """
+        if (link := self.links.get(slot)) is not None and not link.is_native and link.node != node:
+            self.links[slot] = None
+
     def end(self) -> None:
         """Sends each link an empty transaction, since the user may not be allowed UNWATCH."""
         for link in self.used:

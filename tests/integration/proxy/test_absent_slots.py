@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -235,34 +236,54 @@ def test_broadcasts_cover_a_primary_that_imports_its_first_slot(start_cluster):
     wait_until(lambda: cache.next() == [b"invalidate", [b"c"]])
 
 
-def test_a_slot_that_leaves_redis_ends_watches_and_caches(free_port):
+@pytest.fixture
+def beside_redis(free_port):
+    """A cluster in which Redis has all slots, and two clients of our node's proxy port."""
     port, config = free_port(), {"cluster-node-timeout": 15_000, "cluster-allow-replica-migration": "no"}
     with testing.Cluster(shards=1, replicas=0, server=program("redis-server"), config=config) as setup:
-        redis, ours = setup.nodes[0], setup.start_node(server="shoal", config={"cluster-proxy-port": port})
+        ours = setup.start_node(server="shoal", config={"cluster-proxy-port": port})
         setup.join(ours)
+        connect = partial(Connection, port, ours.directory / "node.log")
+        clients = [wait_until(connect, "the proxy port is open", not_yet=ConnectionError) for _ in range(2)]
+        yield setup, *clients
+        for client in clients:
+            client.socket.close()
 
-        def connect():
-            return wait_until(lambda: Connection(port, ours.directory / "node.log"), not_yet=ConnectionError)
 
-        def epochs(name):
-            return {re.search(rb"%b:(\d+)" % name, node.call("CLUSTER", "INFO"))[1] for node in (redis, ours)}
+def test_a_slot_that_leaves_redis_ends_watches_and_caches(beside_redis):
+    setup, watcher, cache = beside_redis
+    redis, ours = setup.nodes
 
-        def move(source, target):
-            """The source learns of it from the bus, so that the next claim has a higher epoch."""
-            wait_until(lambda: (len(epochs(b"my_epoch")), len(epochs(b"current_epoch"))) == (2, 1))
-            source_id, target_id = (node.call("CLUSTER", "MYID") for node in (source, target))
-            target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source_id)
-            target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target_id)
-            setup.settle()
+    def epochs(name):
+        return {re.search(rb"%b:(\d+)" % name, node.call("CLUSTER", "INFO"))[1] for node in (redis, ours)}
 
-        watcher, cache = connect(), connect()
+    def move(source, target):
+        """The source learns of it from the bus, so that the next claim has a higher epoch."""
+        wait_until(lambda: (len(epochs(b"my_epoch")), len(epochs(b"current_epoch"))) == (2, 1))
+        target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
+        target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target.node_id)
+        setup.settle()
+
+    assert watcher.ask("WATCH", "c") == b"OK"
+    assert cache.pipeline(("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "c"))[1:] == [b"OK", None]
+    move(redis, ours)
+    assert cache.next() == [b"invalidate", None]
+    ours.call("SET", "c", 1)
+    ours.call("DEL", "c")
+    move(ours, redis)
+    assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None
+
+
+def test_a_watch_at_redis_ends_if_its_key_was_read_during_a_move_that_is_given_up(beside_redis):
+    setup, watcher, writer = beside_redis
+    redis, ours = setup.nodes
+    for read, reply in (("GET c", b"1"), ("MGET c b", [b"1", None]), ("EXISTS b c", 1)):
         assert watcher.ask("WATCH", "c") == b"OK"
-        assert cache.pipeline(("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "c"))[1:] == [b"OK", None]
-        move(redis, ours)
-        assert cache.next() == [b"invalidate", None]
-        ours.call("SET", "c", 1)
-        ours.call("DEL", "c")
-        move(ours, redis)
-        assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None
-        watcher.socket.close()
-        cache.socket.close()
+        ours.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", redis.node_id)
+        redis.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", ours.node_id)
+        assert writer.ask("SET", "c", 1) == b"OK"
+        assert watcher.ask(*read.split()) == reply
+        assert writer.ask("DEL", "c") == 1
+        for node in setup.nodes:
+            node.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
+        assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None, read
