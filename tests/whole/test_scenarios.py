@@ -37,7 +37,7 @@ SCENARIOS = {
         [[Event("reshard")], [Event("failover"), Event("save")], [Event("reshard-by-key", shard=1)]],
     ),
     "faults in the durable mode": Scenario(
-        Setup(durable=True, workers=3, slow_snapshots=True, compression=True),
+        Setup(durable=True, workers=3, slow_snapshots=True, compression=True, idle_times=True),
         [*clients(1), Client("registers")],
         [[Event("reshard"), Event("kill-replica", for_s=1)], [Event("kill-ahead")], [Event("kill-shard")]],
     ),

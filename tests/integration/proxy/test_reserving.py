@@ -35,6 +35,26 @@ def test_later_owners_are_released_while_an_earlier_one_waits(cluster):
     assert sorted([client.next() for _ in INCREMENTS][-1]) == [1, 11, 11]
 
 
+def test_owners_are_asked_in_order_for_a_while_after_three_conflicts(cluster):
+    first, _, last = (cluster.admins[number] for number in in_order(cluster))
+    client = cluster.connect(3, *INCREMENTS)
+
+    def reservations_at_the_last_owner(*, is_released):
+        reserved, discarded = calls(last, "_reserve"), calls(last, "discard")
+        first.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+        client.post(*INCREMENTS)
+        wait_until(lambda: first.info("clients")["blocked_clients"] == "1")
+        wait_until(lambda: calls(last, "discard") == discarded + is_released)
+        first.ask("CLIENT", "UNPAUSE")
+        assert len([client.next() for _ in INCREMENTS][-1]) == 3
+        return calls(last, "_reserve") - reserved
+
+    assert [reservations_at_the_last_owner(is_released=True) for _ in range(3)] == [2, 2, 2]
+    assert reservations_at_the_last_owner(is_released=False) == 1
+    client.pipeline(*INCREMENTS * 50)
+    assert reservations_at_the_last_owner(is_released=True) == 2
+
+
 def begin_read(cluster, client, owner):
     """Sends an MGET that `owner` answers, while the owner of "a" hangs."""
     before = calls(cluster.admins[owner], "mget")

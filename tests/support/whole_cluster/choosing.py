@@ -29,7 +29,11 @@ with records.
 def scenario_of(seed: int, rounds: int = 8) -> Scenario:
     rng = Random(seed)
     setup = replace(
-        _setup(rng), slow_snapshots=seed % 3 == 1, full_coverage=seed % 7 < 3, compression=seed % 11 < 5
+        _setup(rng),
+        slow_snapshots=seed % 3 == 1,
+        full_coverage=seed % 7 < 3,
+        compression=seed % 11 < 5,
+        idle_times=seed % 13 < 6,
     )
     if seed >= FIRST_SELF_HEALING_SEED and seed % 2 == 0:
         setup = _self_healing(rng, setup)
