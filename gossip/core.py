@@ -18,7 +18,7 @@ PauseWrites must apply before any client command runs, because the core has alre
 A Persist finishes before the next effect starts. After any wait, call `woke_up` before serving clients.
 
 The parts are modules that each open with their theory; gossip/README.md lists them.
-They share a `Context` and do not know the core.
+They share a `Context` and do not know the core. `gossip.parts` connects them and decides when each runs.
 
 Source: the Redis cluster specification.
 """
@@ -29,57 +29,23 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
-from gossip.admin import Admin, FailoverMode, SlotAction
-from gossip.bus.detector import FailureDetector
-from gossip.bus.gossip_section import GossipSection
-from gossip.bus.handshake import Handshake
-from gossip.bus.heartbeats import PERIOD_MS, Heartbeats
-from gossip.bus.introductions import Introductions
-from gossip.bus.links import BusLinks
-from gossip.bus.reception import Receiver
-from gossip.bus.sender import Sender
-from gossip.context import Context, TimedTask
+from gossip.admin import FailoverMode, SlotAction
+from gossip.context import Context
 from gossip.durable.moves import SlotMoves
-from gossip.durable.protocol import DurableProtocol
 from gossip.effects import Effect, LogLevel
-from gossip.elections.election import Candidate, Voter
-from gossip.elections.failover import ManualFailover, RoleChanges
-from gossip.elections.presence import LivenessCheck
-from gossip.elections.replica_migration import ReplicaMigration
-from gossip.elections.succession import Succession
-from gossip.fencing.confirmation import RejoinConfirmation
-from gossip.fencing.data_loss import DataLoss
 from gossip.fencing.duplicate_ids import DuplicateIds
-from gossip.health import DownReason, Health
+from gossip.health import DownReason
 from gossip.member import Link, LinkId, Member, lineage_from
-from gossip.messages import (
-    NOTES,
-    Header,
-    Message,
-    MessageFlag,
-    MessageType,
-    Module,
-    NodeFlag,
-    NodeId,
-    Publish,
-)
-from gossip.nodes_conf import record_of
-from gossip.ownership.claims import SlotClaims
-from gossip.ownership.epochs import Epochs
-from gossip.ownership.handover import QuorumQuery, SlotHandover
-from gossip.ownership.lost_claims import LostClaims
-from gossip.ownership.split_shard import SplitShard
+from gossip.messages import NOTES, Header, Message, MessageType, Module, NodeFlag, NodeId, Publish
+from gossip.ownership.handover import QuorumQuery
+from gossip.parts import Parts
 from gossip.records import CommitRule, DataPosition, DurableHost, SavedPosition, ShardRecord
 from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
 from gossip.unrecorded.candidacy import awaits_candidate
-from gossip.unrecorded.enrolment import Enrolment
 from gossip.unrecorded.winner_position import check_caught_up
-from gossip.voting.voter_change import VoterChange
-from gossip.voting.voter_sync import VoterSync
 
-ALIVE_FRACTION = 3
 REST_FRACTION = 20
 
 
@@ -119,253 +85,16 @@ class Core:
         `durable_host` the node keeps no records, like a release before 0.11.
         """
         assert run
-        ctx = self._ctx = Context(state, settings, host, rng, now_ms, run)
+        self._ctx = Context(state, settings, host, rng, now_ms, run)
         self.state = state
         state.me.lineage = lineage_from(run)
-        self._outgoing = Sender(ctx)
-        self._links = BusLinks(ctx)
-        self._epochs = Epochs(ctx)
-        self._detector = FailureDetector(ctx, self._outgoing, self._links)
-        first_ms = now_ms + rng.randrange(PERIOD_MS)  # nodes that start together do not ping together
-        heartbeats = self._heartbeats = Heartbeats(ctx, self._outgoing, first_ms)
-        ctx.timers.at(TimedTask.REPLICA_MIGRATION, first_ms)  # in step, so that the node wakes once for both
-        self._introductions = Introductions(ctx, self._outgoing)
-        self._copies = DuplicateIds(ctx, self._outgoing, self._links)
-        self._handshake = Handshake(ctx, self._links, self._copies)
-        self._manual = ManualFailover(ctx, self._outgoing)
-        self._enrolment = Enrolment(ctx, self._outgoing)
-        self._roles = RoleChanges(ctx, self._outgoing, self._manual, self._enrolment)
-        presence = LivenessCheck(ctx)
-        self._voter = Voter(ctx, self._outgoing, presence, self._copies)
-        self._candidate = Candidate(
-            ctx,
-            outgoing=self._outgoing,
-            epochs=self._epochs,
-            roles=self._roles,
-            presence=presence,
-            voter=self._voter,
-        )
-        self._succession = Succession(ctx, self._outgoing, self._candidate)
-        self._migration = ReplicaMigration(ctx, self._roles)
-        self._confirmation = RejoinConfirmation(ctx, self._outgoing)
-        self._data_loss = DataLoss(ctx)
-        self._health = Health(
-            ctx,
-            confirmation=self._confirmation,
-            data_loss=self._data_loss,
-            succession=self._succession,
-            copies=self._copies,
-            heartbeats=heartbeats,
-        )
-        self._lost_claims = LostClaims(
-            ctx,
-            outgoing=self._outgoing,
-            roles=self._roles,
-            epochs=self._epochs,
-            health=self._health,
-            data_loss=self._data_loss,
-        )
-        self._split_shard = SplitShard(ctx, self._outgoing, self._health, self._lost_claims)
-        self._claims = SlotClaims(
-            ctx,
-            outgoing=self._outgoing,
-            roles=self._roles,
-            epochs=self._epochs,
-            health=self._health,
-            lost_claims=self._lost_claims,
-            split_shard=self._split_shard,
-        )
-        self._handover = SlotHandover(ctx, self._outgoing, self._epochs)
-        voter_sync = VoterSync(
-            ctx,
-            outgoing=self._outgoing,
-            links=self._links,
-            handshake=self._handshake,
-            claims=self._claims,
-            health=self._health,
-            on_adopted=self._voters_changed,
-        )
-        self._voter_change = VoterChange(
-            ctx,
-            outgoing=self._outgoing,
-            sync=voter_sync,
-            health=self._health,
-            voter=self._voter,
-            copies=self._copies,
-        )
-        self._admin = Admin(
-            ctx,
-            outgoing=self._outgoing,
-            handshake=self._handshake,
-            epochs=self._epochs,
-            roles=self._roles,
-            manual=self._manual,
-            candidate=self._candidate,
-        )
-        self._durable: DurableProtocol | None = None
-        if durable_host is None:
-            state.records, state.registers = {}, {}
-        else:
-            ctx.capabilities = MessageFlag.KEEPS_RECORDS
-            self._durable = DurableProtocol(
-                ctx,
-                durable_host,
-                outgoing=self._outgoing,
-                presence=presence,
-                voter=self._voter,
-                epochs=self._epochs,
-                roles=self._roles,
-                manual=self._manual,
-                claims=self._claims,
-                handover=self._handover,
-                health=self._health,
-                duplicates=self._copies,
-                on_retired=self._candidate.reset,
-            )
-        self._reception = Receiver(
-            ctx=ctx,
-            outgoing=self._outgoing,
-            links=self._links,
-            epochs=self._epochs,
-            detector=self._detector,
-            introductions=self._introductions,
-            copies=self._copies,
-            handshake=self._handshake,
-            gossip_section=GossipSection(ctx, self._detector, self._handshake),
-            manual=self._manual,
-            enrolment=self._enrolment,
-            voter=self._voter,
-            candidate=self._candidate,
-            confirmation=self._confirmation,
-            health=self._health,
-            lost_claims=self._lost_claims,
-            claims=self._claims,
-            handover=self._handover,
-            voter_sync=voter_sync,
-            voter_change=self._voter_change,
-            durable=self._durable,
-        )
-        self._duties: dict[TimedTask, Callable[[], None]] = {
-            TimedTask.ALIVE: self._stay_awake,
-            TimedTask.HEARTBEAT: self._beat,
-            TimedTask.CONNECT: self._links.greet,
-            TimedTask.INTRODUCE: self._introductions.proceed,
-            TimedTask.ANNOUNCE: self._outgoing.broadcast_pong,
-            TimedTask.VERDICT: self._detector.announce,
-            TimedTask.SAVE: ctx.save_late,
-            TimedTask.HEALTH: self._recheck,
-            TimedTask.QUORUM: self._health.watch_quorum,
-            TimedTask.CONFIRM: self._confirmation.proceed,
-            TimedTask.SLOTS: self._admin.conclude,
-            TimedTask.ELECTION: self._candidate.proceed,
-            TimedTask.VOTE: self._voter.proceed,
-            TimedTask.VOTERS: self._voter_change.proceed,
-            TimedTask.MANUAL_FAILOVER: self._manual.proceed,
-            TimedTask.REPLICA_MIGRATION: self._migration.check,
-            TimedTask.DISPUTE: self._copies.proceed,
-            TimedTask.RECORD: self._only_wake,
-        }
-        self._frame = _Input(ctx, self._apply_consequences)
-        self._start()
-
-    def _start(self) -> None:
-        ctx = self._ctx
-        self.state.lead_with(tls=ctx.settings.tls_first)
-        self._announce()
-        for member in self.state.others():
-            member.created_ms = ctx.now_ms
-            member.pfail = False
-            # Timestamps from the last run are meaningless now, but whether they were set still matters.
-            member.ping_sent_ms = 0
-            member.pong_received_ms = ctx.now_ms if member.pong_received_ms else 0
-            member.failed_ms = ctx.now_ms if member.failed else 0
-            ctx.timers.by(member, ctx.now_ms)
-        self._stay_awake()
-        self._voter_change.restart()
-        self._confirmation.begin(paused=False)
-        if ctx.me.is_replica:
-            self._enrolment.begin()
-        self._apply_consequences()
-
-    # the wrapper around every input
+        self._parts = Parts(self._ctx, durable_host)
+        self._frame = _Input(self._ctx, self._parts.apply_consequences)
+        self._parts.start()
 
     def _input(self, now_ms: int) -> _Input:
-        self._pass_time(now_ms)
+        self._parts.pass_time(now_ms)
         return self._frame
-
-    def _pass_time(self, now_ms: int) -> bool:
-        """Set the time; returns whether it jumped so far that this process must have been paused."""
-        ctx = self._ctx
-        gap_ms = now_ms - ctx.now_ms
-        if gap_ms > 0:
-            ctx.now_ms = now_ms
-        if gap_ms <= ctx.settings.node_timeout_ms:
-            return False
-        ctx.log(LogLevel.WARNING, f"This node was paused for {gap_ms} milliseconds.")
-        if ctx.ok and ctx.me.is_primary:
-            ctx.served_ms = ctx.now_ms - gap_ms
-        self._detector.shift(gap_ms)
-        self._confirmation.begin(paused=True)
-        return True
-
-    def _apply_consequences(self) -> None:
-        """Apply the consequences of an input until nothing more changes."""
-        ctx = self._ctx
-        if ctx.me.is_replica and not self._copies.disputed:
-            self._succession.as_replica()
-            if not ctx.me.doubts:
-                self._roles.refresh()
-            if ctx.manual.active:
-                self._manual.proceed()
-            self._candidate.proceed()
-        self._voter.proceed()
-        if self._durable is not None and (self.state.has_named_voters or self._durable.is_engaged):
-            self._durable.proceed()
-        if self.state.taken:
-            self._claims.take_back()
-        if self._lost_claims.stranded or self.state.importing:
-            self._lost_claims.take_what_is_left()
-        if self._split_shard.lost:
-            self._split_shard.proceed()
-        while ctx.recheck_wanted:
-            ctx.recheck_wanted = False
-            self._confirmation.proceed()
-            self._health.update()
-        if ctx.me.is_primary:
-            self._succession.as_primary()
-
-    def _voters_changed(self) -> None:
-        """Turn everything that waits for a majority to the new voters."""
-        self._voter_change.restart()
-        self._candidate.reset()
-        self._detector.voters_changed()
-        self._handover.voters_changed()
-        if self._durable is not None:
-            self._durable.voters_changed()
-        if self._confirmation.active:
-            self._confirmation.ask()
-        if self._ctx.me.is_replica and not self._enrolment.done:
-            self._enrolment.begin()
-
-    def _only_wake(self) -> None:
-        """For a part whose work follows every input."""
-
-    def _recheck(self) -> None:
-        self._ctx.recheck_wanted = True
-
-    def _beat(self) -> None:
-        """Send the heartbeats that are due.
-
-        In a large cluster, also does what would otherwise wake the node between two heartbeats.
-        """
-        self._heartbeats.proceed()
-        if self._ctx.is_large:
-            self._stay_awake()
-            self._health.look_ahead()
-
-    def _stay_awake(self) -> None:
-        period_ms = max(self._ctx.settings.node_timeout_ms // ALIVE_FRACTION, 10)
-        self._ctx.timers.at(TimedTask.ALIVE, self._ctx.now_ms + period_ms)
 
     # time
 
@@ -384,16 +113,9 @@ class Core:
 
     def tick(self, now_ms: int) -> None:
         """Run the timers that are due."""
-        self._pass_time(now_ms)
-        ctx = self._ctx
-        while (key := ctx.timers.pop(ctx.now_ms)) is not None:
-            if isinstance(key, TimedTask):
-                self._duties[key]()
-            elif key.handshake and self._handshake.expired(key):
-                self._handshake.forget(key)
-            elif not self._copies.is_copy:
-                self._detector.examine(key)
-        self._apply_consequences()
+        self._parts.pass_time(now_ms)
+        self._parts.run_timers()
+        self._parts.apply_consequences()
 
     def woke_up(self, now_ms: int) -> bool:
         """Whether this process did not run for longer than the node timeout; if so, drain before serving.
@@ -404,8 +126,8 @@ class Core:
         if now_ms - self._ctx.now_ms <= self._ctx.settings.node_timeout_ms:
             self._ctx.now_ms = max(now_ms, self._ctx.now_ms)
             return False
-        self._pass_time(now_ms)
-        self._apply_consequences()
+        self._parts.pass_time(now_ms)
+        self._parts.apply_consequences()
         return True
 
     # links
@@ -413,7 +135,7 @@ class Core:
     def accepted(self, peer_ip: str, local_ip: str, now_ms: int) -> LinkId:
         """Register a peer's connection to our bus port, and return the link's id."""
         with self._input(now_ms):
-            return self._links.accept(peer_ip, local_ip)
+            return self._parts.links.accept(peer_ip, local_ip)
 
     def link_opened(self, link_id: LinkId, now_ms: int) -> None:
         """Report that an OpenLink has succeeded."""
@@ -421,12 +143,12 @@ class Core:
             link = ctx.links.get(link_id)
             if link is None or link.member is None:
                 return
-            self._links.opened(link)
+            self._parts.links.opened(link)
             member = link.member
             member.refused_since_ms = 0
             member.own_flags = 0  # a different server may be running there now
             kind = MessageType.MEET if member.wants_meet else MessageType.PING
-            self._outgoing.greet(link, kind)
+            self._parts.outgoing.greet(link, kind)
             member.wants_meet = False
 
     def link_failed(self, link_id: LinkId, now_ms: int, *, refused: bool) -> None:
@@ -437,17 +159,17 @@ class Core:
                 return
             member = link.member
             if refused:
-                self._detector.refused(member)
+                self._parts.detector.refused(member)
             else:
                 member.refused_since_ms = 0
-            self._links.failed(link)
+            self._parts.links.failed(link)
 
     def link_closed(self, link_id: LinkId, now_ms: int) -> None:
         """A link was closed by its peer or by an error."""
         with self._input(now_ms) as ctx:
             if (link := ctx.links.get(link_id)) is not None:
                 ctx.pace.note(link.member, ctx.now_ms)
-                self._links.lost(link)
+                self._parts.links.lost(link)
 
     def bad_frame(self, link_id: LinkId, problem: str, now_ms: int) -> None:
         """A link delivered an invalid frame: close it."""
@@ -455,17 +177,17 @@ class Core:
             if (link := ctx.links.get(link_id)) is not None:
                 who = link.member.label if link.member is not None else link.peer_ip
                 ctx.log(LogLevel.WARNING, f"Closing cluster bus link with {who}: {problem}")
-                self._links.close(link)
+                self._parts.links.close(link)
 
     # messages
 
     def receive(self, link_id: LinkId, message: Message, now_ms: int) -> None:
         """A message came on a link."""
-        self._pass_time(now_ms)
+        self._parts.pass_time(now_ms)
         link = self._ctx.links.get(link_id)
-        if link is not None and not self._copies.is_copy:
-            self._reception.receive(link, message)
-        self._apply_consequences()
+        if link is not None and not self._parts.copies.is_copy:
+            self._parts.reception.receive(link, message)
+        self._parts.apply_consequences()
 
     # for an adapter that sends and delivers published messages itself, in place of `publish` and `Deliver`
 
@@ -473,52 +195,56 @@ class Core:
         """Whether a link's messages come from a member. If so, that holds until the link is closed."""
         with self._input(now_ms) as ctx:
             link = ctx.links.get(link_id)
-            return link is not None and not self._copies.is_copy and self._reception.identify(link)
+            return (
+                link is not None and not self._parts.copies.is_copy and self._parts.reception.identify(link)
+            )
 
     def heard(self, link_id: LinkId, at_ms: int, now_ms: int) -> None:
         """Record that an identified link delivered its latest message at `at_ms`."""
         with self._input(now_ms) as ctx:
             if (link := ctx.links.get(link_id)) is not None and link.member is not None:
-                self._reception.heard(link.member, max(link.member.data_received_ms, min(at_ms, now_ms)))
+                self._parts.reception.heard(
+                    link.member, max(link.member.data_received_ms, min(at_ms, now_ms))
+                )
 
     def header(self) -> Header:
         """Our header, for peers that take no light messages."""
-        return self._outgoing.header()
+        return self._parts.outgoing.header()
 
     # the operator
 
     def meet(self, ip: str, port: int, bus_port: int, now_ms: int) -> None:
         """CLUSTER MEET. Raises ClusterError, like all commands."""
         with self._input(now_ms):
-            self._copies.check_is_none()
-            self._handshake.meet(ip, port, bus_port)
+            self._parts.copies.check_is_none()
+            self._parts.handshake.meet(ip, port, bus_port)
 
     def forget(self, node_id: NodeId, now_ms: int) -> None:
         """CLUSTER FORGET."""
         with self._input(now_ms):
-            self._voter_change.check_may_leave(node_id, "forget")
-            self._admin.forget(node_id)
+            self._parts.voter_change.check_may_leave(node_id, "forget")
+            self._parts.admin.forget(node_id)
 
     def set_voters(self, version: int, nodes: Sequence[NodeId], now_ms: int) -> None:
         """CLUSTER VOTERS SET: start a change from this version. Without nodes, the primaries vote."""
         with self._input(now_ms):
-            self._voter_change.propose(version, nodes)
+            self._parts.voter_change.propose(version, nodes)
 
     def force_voters(self, nodes: Sequence[NodeId], now_ms: int) -> None:
         """CLUSTER VOTERS FORCE."""
         with self._input(now_ms):
-            self._voter_change.force(nodes)
+            self._parts.voter_change.force(nodes)
 
     @property
     def next_voters(self) -> frozenset[NodeId] | None:
         """The voters that a change in progress leads to; None if we know of no change."""
-        return self._voter_change.next_voters
+        return self._parts.voter_change.next_voters
 
     def add_slots(self, slots: Iterable[int], now_ms: int) -> None:
         """CLUSTER ADDSLOTS and ADDSLOTSRANGE; the slots are in range."""
         with self._input(now_ms):
             before = self.state.me.slots
-            self._admin.add_slots(slots)
+            self._parts.admin.add_slots(slots)
             self._admit(self.state.me.slots - before)
 
     def _admit(self, slots: SlotSet) -> None:
@@ -528,12 +254,12 @@ class Core:
     def del_slots(self, slots: Iterable[int], now_ms: int) -> None:
         """CLUSTER DELSLOTS and DELSLOTSRANGE; the slots are in range."""
         with self._input(now_ms):
-            self._admin.del_slots(slots)
+            self._parts.admin.del_slots(slots)
 
     def flush_slots(self, now_ms: int) -> None:
         """CLUSTER FLUSHSLOTS."""
         with self._input(now_ms):
-            self._admin.flush_slots()
+            self._parts.admin.flush_slots()
 
     def set_slot(
         self,
@@ -551,7 +277,7 @@ class Core:
         Returns whether to propagate the command to our replicas.
         """
         with self._input(now_ms):
-            concerns_shard = self._admin.set_slot(slot, action, node_id, told=told, synced=synced)
+            concerns_shard = self._parts.admin.set_slot(slot, action, node_id, told=told, synced=synced)
             if action is SlotAction.NODE and node_id == self.state.me.node_id:
                 self._admit(SlotSet([slot]))
             return concerns_shard
@@ -559,25 +285,25 @@ class Core:
     @property
     def slots_concluded(self) -> bool:
         """Whether all consequences of slot commands have been applied, above all the routing update."""
-        return self._admin.concluded
+        return self._parts.admin.concluded
 
     def conclude_slots(self, now_ms: int) -> None:
         """Apply the pending consequences of slot commands now."""
         with self._input(now_ms):
-            self._admin.conclude_now()
+            self._parts.admin.conclude_now()
 
     def check_set_slot(self, slot: int, action: SlotAction, node_id: NodeId) -> None:
         """Raises ClusterError if `set_slot` would refuse now."""
-        self._admin.check_set_slot(slot, action, node_id)
+        self._parts.admin.check_set_slot(slot, action, node_id)
 
     def slots_begin_to_leave(self, slots: SlotSet, target: NodeId, now_ms: int) -> None:
         """Report that a migration starts copying these slots to `target`, which claims them at its end."""
         with self._input(now_ms):
-            self._handover.begin(slots, target)
+            self._parts.handover.begin(slots, target)
 
     def slots_stay(self, slots: SlotSet) -> None:
         """Report the end of an atomic migration. May be called while effects are being carried out."""
-        self._handover.end(slots)
+        self._parts.handover.end(slots)
 
     def inherit_exports(self, slots: SlotSet) -> SlotSet:
         """The primary that we have replaced was exporting these slots. Returns those that it has handed over,
@@ -590,7 +316,7 @@ class Core:
         ones, and announce it. Not allowed while our config epoch is frozen (`hold_epoch`).
         """
         with self._input(now_ms):
-            self._handover.take(slots, above_epoch)
+            self._parts.handover.take(slots, above_epoch)
 
     def hold_epoch(self, granted: SlotSet) -> None:
         """Freeze our config epoch while `granted` is not empty. These slots were granted to a node that may
@@ -602,61 +328,61 @@ class Core:
     def insist_on(self, slots: SlotSet, source: NodeId, now_ms: int) -> None:
         """Record that a majority has confirmed the slots taken from `source` as ours."""
         with self._input(now_ms):
-            self._handover.confirmed(slots, source)
+            self._parts.handover.confirmed(slots, source)
 
     def keep_slots(self, now_ms: int) -> None:
         """Renew our claim after a cancelled export, above any that its target may have made."""
         with self._input(now_ms):
-            self._handover.keep()
+            self._parts.handover.keep()
 
     def ask_majority(self, on_settled: Callable[[], None], now_ms: int) -> QuorumQuery:
         """Calls `on_settled` once a majority of voters has seen our claims and answered, which may never
         happen (`gossip.ownership.handover`). The callback must not issue commands to the core.
         """
         with self._input(now_ms):
-            return self._handover.ask(on_settled)
+            return self._parts.handover.ask(on_settled)
 
     def forget_question(self, question: QuorumQuery, now_ms: int) -> None:
         """Cancel a question from `ask_majority`."""
         with self._input(now_ms):
-            self._handover.forget(question)
+            self._parts.handover.forget(question)
 
     def replicate(self, node_id: NodeId, now_ms: int) -> None:
         """CLUSTER REPLICATE."""
         with self._input(now_ms):
-            self._admin.replicate(node_id)
+            self._parts.admin.replicate(node_id)
 
     def replicate_no_one(self, now_ms: int) -> None:
         """CLUSTER REPLICATE NO ONE."""
         with self._input(now_ms):
-            self._admin.replicate_no_one()
+            self._parts.admin.replicate_no_one()
 
     def failover(self, mode: FailoverMode, now_ms: int, *, may_lose: bool = True) -> None:
         """CLUSTER FAILOVER. Without `may_lose`, FORCE does not override the shard's record."""
         with self._input(now_ms):
-            self._copies.check_is_none()
-            self._admin.failover(mode, may_lose=may_lose)
+            self._parts.copies.check_is_none()
+            self._parts.admin.failover(mode, may_lose=may_lose)
 
     def reset(self, now_ms: int, *, hard: bool) -> None:
         """CLUSTER RESET."""
         with self._input(now_ms):
-            if self.state.others() and not self._copies.is_copy:
-                self._voter_change.check_may_leave(self.state.me.node_id, "reset")
-            self._admin.reset(hard=hard)
-            self._voter_change.restart()
-            self._copies.reset()
+            if self.state.others() and not self._parts.copies.is_copy:
+                self._parts.voter_change.check_may_leave(self.state.me.node_id, "reset")
+            self._parts.admin.reset(hard=hard)
+            self._parts.voter_change.restart()
+            self._parts.copies.reset()
 
     def set_config_epoch(self, epoch: int, now_ms: int) -> None:
         """CLUSTER SET-CONFIG-EPOCH."""
         with self._input(now_ms):
-            self._epochs.set_first(epoch)
+            self._parts.epochs.set_first(epoch)
 
     def bump_epoch(self, now_ms: int) -> tuple[bool, int]:
         """CLUSTER BUMPEPOCH: whether our config epoch changed, and what it is now."""
         with self._input(now_ms) as ctx:
-            if bumped := self._epochs.bump():
+            if bumped := self._parts.epochs.bump():
                 # The next node to take slots from us needs a greater epoch, so it must know ours.
-                self._outgoing.broadcast_pong()
+                self._parts.outgoing.broadcast_pong()
             return bumped, ctx.me.config_epoch
 
     def save_config(self, now_ms: int) -> None:
@@ -685,12 +411,12 @@ class Core:
     def adopt_keys(self, slots: SlotSet, now_ms: int) -> None:
         """Make the configuration agree with the slots whose keys were loaded from disk. Once, at start."""
         with self._input(now_ms):
-            self._admin.adopt_keys(slots)
+            self._parts.admin.adopt_keys(slots)
 
     def keep_keys(self, slots: SlotSet, now_ms: int) -> None:
         """Keep the keys of those slots from an OldKeysFound whose owners lack some of our keys."""
         with self._input(now_ms):
-            self._admin.keep_keys(slots)
+            self._parts.admin.keep_keys(slots)
 
     def lost_data(self, now_ms: int) -> None:
         """Wait for our replicas, because there was no data to load and no file explains why.
@@ -698,7 +424,7 @@ class Core:
         Once, at start.
         """
         with self._input(now_ms):
-            self._data_loss.begin()
+            self._parts.data_loss.begin()
 
     def publish(self, messages: Iterable[tuple[bytes, bytes, bool]], now_ms: int) -> None:
         """Forward messages published here to every node, or (SPUBLISH) to our shard. Each message is a tuple
@@ -717,17 +443,17 @@ class Core:
         with self._input(now_ms):
             note = Module(None, topic, 0, payload)
             for member in members:
-                self._outgoing.send(member.link if member.run else member.inbound_link, note)
+                self._parts.outgoing.send(member.link if member.run else member.inbound_link, note)
 
     def _pass_on(self, members: Iterable[Member], channel: bytes, payload: bytes, *, sharded: bool) -> None:
         light = full = None
         for member in members:
             if member.own_flags & NodeFlag.LIGHT_PUBLISH_SUPPORTED:
                 light = light or Publish(None, channel, payload, sharded)
-                self._outgoing.send(member.link, light)
+                self._parts.outgoing.send(member.link, light)
             else:
-                full = full or Publish(self._outgoing.header(), channel, payload, sharded)
-                self._outgoing.send(member.link, full)
+                full = full or Publish(self._parts.outgoing.header(), channel, payload, sharded)
+                self._parts.outgoing.send(member.link, full)
 
     @property
     def settings(self) -> Settings:
@@ -735,35 +461,8 @@ class Core:
 
     @settings.setter
     def settings(self, settings: Settings) -> None:
-        """CONFIG SET; recomputes every deadline."""
-        ctx = self._ctx
-        ctx.settings = settings
-        self.state.lead_with(tls=settings.tls_first)
-        before = record_of(self.state, ctx.me)
-        self._announce()
-        # In a large cluster, heartbeats take minutes to reach all nodes.
-        if record_of(self.state, ctx.me) != before:
-            self._outgoing.broadcast_pong()
-        for member in self.state.members.values():
-            if not member.myself:
-                ctx.timers.by(member, ctx.now_ms)
-        ctx.timers.by(TimedTask.HEARTBEAT, ctx.now_ms)
-        self._stay_awake()
-        ctx.save()
-        ctx.recheck()
-        self._apply_consequences()
-
-    def _announce(self) -> None:
-        """Copy the announced addresses and names from the settings to our own member."""
-        me, settings = self._ctx.me, self._ctx.settings
-        me.ip = settings.announce_ip or me.ip
-        me.port, me.plain_port = settings.client_port, settings.client_plain_port
-        me.bus_port = settings.peer_bus_port
-        me.hostname, me.human_nodename = settings.announce_hostname, settings.announce_human_nodename
-        me.client_ipv4, me.client_ipv6 = settings.announce_client_ipv4, settings.announce_client_ipv6
-        me.client_port, me.client_tls_port = settings.announce_client_port, settings.announce_client_tls_port
-        me.availability_zone = settings.availability_zone
-        me.no_failover = settings.replica_no_failover
+        """CONFIG SET."""
+        self._parts.reconfigure(settings)
 
     # reading
 
@@ -806,7 +505,7 @@ class Core:
     @property
     def down(self) -> DownReason:
         """Why the cluster state is not ok."""
-        return self._health.down
+        return self._parts.health.down
 
     def keep_whole(self) -> None:
         """Record in nodes.conf whether our files hold what we acknowledge. Call this before each
@@ -839,21 +538,21 @@ class Core:
             and not (record.history and record.primary == primary.node_id)
         ):
             return False
-        is_held = self._durable is not None and self._durable.shard.holds_position
-        return self._copies.may_follow and not (self._ctx.me.doubts or is_held)
+        is_held = self._parts.durable is not None and self._parts.durable.shard.holds_position
+        return self._parts.copies.may_follow and not (self._ctx.me.doubts or is_held)
 
     def knows_history(self, history: int) -> bool:
         """Whether this replica may take a new history of its primary. With a `record`, ask for every sync."""
         if (record := self._ctx.record) is not None:
             self._ctx.decisions["unrecorded stream refused"] += history != record.history
             return history == record.history
-        return self._succession.knows_history(history)
+        return self._parts.succession.knows_history(history)
 
     def ping_primary(self, now_ms: int) -> None:
         """Ask for a heartbeat that `knows_history` lacks."""
         with self._input(now_ms) as ctx:
             if ctx.me.primary is not None:
-                self._outgoing.ping(ctx.me.primary.link)
+                self._parts.outgoing.ping(ctx.me.primary.link)
 
     @property
     def may_confirm(self) -> bool:
@@ -863,7 +562,7 @@ class Core:
         primary, is_asked = self._ctx.me.primary, self._ctx.settings.must_acknowledge
         if primary is None or primary.failed or awaits_candidate(self._ctx):
             return False
-        return self._enrolment.done or not is_asked
+        return self._parts.enrolment.done or not is_asked
 
     @property
     def leads(self) -> bool:
@@ -881,26 +580,26 @@ class Core:
 
     @property
     def commit_rule(self) -> CommitRule:
-        return CommitRule() if self._durable is None else self._durable.rule
+        return CommitRule() if self._parts.durable is None else self._parts.durable.rule
 
     @property
     def moves(self) -> SlotMoves | None:
         """Our shard's handovers, while this process leads it. A call may bring `next_deadline_ms` forward."""
-        return None if self._durable is None else self._durable.moves
+        return None if self._parts.durable is None else self._parts.durable.moves
 
     @property
     def closed_slots(self) -> SlotSet:
         """Requests for these slots must wait. RoutesChanged follows each change."""
-        return SlotSet() if self._durable is None else self._durable.closed_slots
+        return SlotSet() if self._parts.durable is None else self._parts.durable.closed_slots
 
     def renew_lease(self, now_ms: int) -> None:
         """Ask for a lease that covers all commands that have run so far, until it is granted."""
         with self._input(now_ms):
-            if self._durable is not None:
-                self._durable.lease.want()
+            if self._parts.durable is not None:
+                self._parts.durable.lease.want()
 
     def data_position(self) -> DataPosition:
-        return DataPosition() if self._durable is None else self._durable.shard.position()
+        return DataPosition() if self._parts.durable is None else self._parts.durable.shard.position()
 
     def position_to_save(self) -> SavedPosition | None:
         """Our position, if it is in the recorded stream. The files must state its epoch before this node
@@ -919,9 +618,9 @@ class Core:
     @property
     def election_wait(self) -> tuple[str, str] | None:
         """If our shard needs an election and this node does not win it: a code for why, and a sentence."""
-        if self._durable is not None and (why := self._durable.candidate.hindrance):
+        if self._parts.durable is not None and (why := self._parts.durable.candidate.hindrance):
             return why.name.lower().replace("_", "-"), why.value
-        return self._candidate.waits_for
+        return self._parts.candidate.waits_for
 
     @property
     def decisions(self) -> Counter[str]:
@@ -933,7 +632,7 @@ class Core:
     @property
     def copies(self) -> DuplicateIds:
         """Whether this node is a copy of another, and which copies of members were refused."""
-        return self._copies
+        return self._parts.copies
 
     def peer_of(self, link_id: LinkId) -> NodeId | None:
         """The id of the node at the other end of a link; None while unknown."""
@@ -968,8 +667,8 @@ class Core:
     def count_failure_reports(self, node_id: NodeId, now_ms: int) -> int:
         """CLUSTER COUNT-FAILURE-REPORTS."""
         with self._input(now_ms):
-            return self._detector.count_reports(self._admin.member(node_id))
+            return self._parts.detector.count_reports(self._parts.admin.member(node_id))
 
     def replicas(self, node_id: NodeId) -> list[Member]:
         """CLUSTER REPLICAS."""
-        return self._admin.replicas(node_id)
+        return self._parts.admin.replicas(node_id)

@@ -114,10 +114,10 @@ def test_an_answer_to_an_earlier_ping_does_not_count(cluster: InstantCluster) ->
     """Its sender had not seen our claim."""
     a, b, c = cluster.cluster(3)
     for other in (a, c):
-        b.core._outgoing.ping(b.sees(other).link)
+        b.core._parts.outgoing.ping(b.sees(other).link)
     cluster.carry_out(b)
     answers = confirmed(cluster, b)
-    handover = b.core._handover
+    handover = b.core._parts.handover
     question = handover._questions[0]
     assert sorted(question.due.values()) == [1, 1]
     cluster.until(lambda: bool(answers), 1_000)
