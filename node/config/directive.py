@@ -1,6 +1,6 @@
 """A directive: a name, a kind (how its value is parsed and shown), a default, and rules for changing it.
 
-The table (`table.py`) declares one `Directive[T]` for each name; `Config` holds the values. A directive holds
+The table (`table.py`) has one `Directive[T]` for each name; `Config` holds the values. A directive holds
 no value itself, so that several nodes can live in one process.
 """
 

@@ -14,9 +14,7 @@ from typing import Any
 from node.config.checks import only
 from node.config.declare import choice, integer, memory, optional, text, yes_no
 from node.config.directive import Directive
-from node.config.kinds import LONG_MAX, UINT_MAX
-
-MB = 1 << 20
+from node.config.kinds import LONG_MAX, MB, UINT_MAX
 
 _ALLOCATOR = "Shoal has its own allocator and tables, which have no such settings"
 _CRASHES = "a crash always ends with the same report, and by its signal"

@@ -15,6 +15,7 @@ from node.base.integers import parse_integer
 from node.base.quoting import quote
 from node.config.directive import ConfigError, FileLine, ValueKind
 
+MB = 1 << 20
 INT_MAX = 2**31 - 1
 UINT_MAX = 2**32 - 1
 LONG_MAX = 2**63 - 1

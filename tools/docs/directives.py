@@ -1,9 +1,7 @@
-"""The reference of directives, from `node.config.table`. That file's ruled comments are its sections."""
+"""The reference of directives, from `node.config.table`."""
 
 from __future__ import annotations
 
-import inspect
-import re
 from collections.abc import Iterable, Iterator
 from typing import Any
 
@@ -31,7 +29,7 @@ FILE_ONLY = {
 
 
 def blocks() -> Iterator[str]:
-    sections = dict(_sections())
+    sections = {str(module.__doc__).removesuffix("."): each for module, each in declared.SECTIONS.items()}
     yield "# Directives"
     yield _INTRODUCTION
     yield " · ".join(map(heading_link, [*sections, "Only at startup", "Without effect"]))
@@ -44,13 +42,6 @@ def blocks() -> Iterator[str]:
     yield "## Without effect"
     yield _WITHOUT_EFFECT
     yield _table("reason", (each for each in declared.TABLE if each.warning))
-
-
-def _sections() -> Iterator[tuple[str, list[Directive[Any]]]]:
-    _, *pieces = re.split(r"(?m)^# --- (.+?) -+$", inspect.getsource(declared))
-    for title, source in zip(pieces[::2], pieces[1::2], strict=True):
-        values = (getattr(declared, name) for name in re.findall(r"(?m)^([A-Z]\w*)(?::| =)", source))
-        yield title, [value for value in values if isinstance(value, Directive)]
 
 
 def _table(last_column: str, directives: Iterable[Directive[Any]]) -> str:

@@ -18,7 +18,7 @@ from node.config.table import BY_NAME, TABLE
 
 DATA = Path(__file__).parent / "data"
 PACKAGE = Path(table.__file__).parents[1]
-DECLARED = Path(table.__file__), Path(ignored.__file__)
+DECLARED = {Path(module.__file__) for module in (table, ignored, *table.SECTIONS)}
 
 # What is reported (INFO, a warning) of directives that change nothing yet, or never.
 REPORTED_ONLY = {"HZ"}
@@ -63,6 +63,11 @@ def test_every_recorded_directive_is_known_with_its_default(recording: str, chan
     }
     differing = {name for name in recorded if ours[name] != recorded[name]}
     assert differing == changed | OUR_DEFAULTS
+
+
+def test_the_table_has_every_section() -> None:
+    files = set(PACKAGE.glob("config/sections/[a-z]*.py"))
+    assert {Path(module.__file__) for module in table.SECTIONS} == files
 
 
 def test_names_are_unique_and_constants_are_named_after_them() -> None:

@@ -1,0 +1,1 @@
+"""The directives by subject. A module's docstring is its heading in the reference."""
