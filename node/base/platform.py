@@ -1,7 +1,7 @@
 """The Python calls that differ between Linux and other systems. platform.pxd has those of C.
 
 The portable implementation is used outside Linux, or if the variable SHOAL_PORTABLE is set, as
-`make portable` does. docs/platforms.md lists what differs for users.
+`make portable` does. docs/compatibility.md lists what differs for users.
 """
 
 from __future__ import annotations

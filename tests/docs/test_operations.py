@@ -1,9 +1,10 @@
-"""docs/operations.md: a cluster of several machines is made, and changed, as the page says; and one on this
-machine while an application works.
+"""docs/operations.md and docs/resizing.md: a cluster of several machines is made, and changed, as they say;
+and one on this machine while an application works.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -13,15 +14,16 @@ from redis.retry import Retry
 
 from applications import Application
 
+PAGE = Path(__file__).parents[2] / "docs/operations.md"
 MACHINES = """
 exec < <(yes)  # to whatever ctl asks
 ip link set lo up
-for machine in 1 2 3 4; do
+for machine in 1 2 3 4 5; do
   ip address add 10.0.0.$machine/32 dev lo
-  for port in 7000 7001; do
+  for port in $(seq 7000 $((machine <= 3 ? 7001 : 7000))); do
     mkdir $machine-$port
     printf '%s\\n' "bind 10.0.0.$machine" "bind-source-addr 10.0.0.$machine" "port $port" \
-      "dir $machine-$port" "cluster-enabled yes" "requirepass secret" "masterauth secret" >$machine-$port.conf
+      "dir $machine-$port" | cat node.conf - >$machine-$port.conf
   done
 done
 python -m node forkserver ?-????.conf >log < <(yes) &
@@ -41,11 +43,14 @@ def test_every_line_for_several_machines_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:
     """Each machine is an address of a network of the test's own."""
-    script = typed("docs/operations.md").replace("SHOAL_PASSWORD=…", "SHOAL_PASSWORD=secret")
+    [configuration] = re.findall(r"^cluster-enabled yes\n[^`]*", PAGE.read_text(), re.MULTILINE)
+    (tmp_path / "node.conf").write_text(configuration)
+    script = typed("docs/operations.md") + typed("docs/resizing.md")
     reported = run_typed(f"{MACHINES}{script}\n{STATUS}", tmp_path, private_network)
     assert "10.0.0.3:7001 is primary in place of 10.0.0.1:7000" in reported
     status = reported.rpartition("\ncluster ")[2]
-    assert "4 primaries, 2 replicas" in status  # the replica that was removed has no successor
+    assert "redis://10.0.0.2:7379" in status
+    assert "4 primaries, 3 replicas" in status  # the replica that was removed has no successor
     assert "10.0.0.4:7000" in status
     assert "10.0.0.1:7000" not in status
 
@@ -57,9 +62,9 @@ def test_a_cluster_grows_shrinks_and_is_upgraded_under_load(
     """By the same lines, for nodes that ctl started. An application that tries again while a node restarts
     sees no error.
     """
-    first = free_run(7)
-    grow = typed("docs/operations.md", "Growing, shrinking, moving")
-    script = grow.replace("10.0.0.4:7000", "").replace("10.0.0.1:7000", str(first + 1))
+    first = free_run(8)
+    grow = re.sub(r"10\.0\.0\.[45]:7000", "", typed("docs/resizing.md"))
+    script = grow.replace("10.0.0.1:7000", str(first + 1))
     run_typed(f"ctl cluster create --base-port {first}", tmp_path)
     application = Application([first, first + 2], {"retry": Retry(ConstantBackoff(0.05), 1000)})
     try:

@@ -112,7 +112,7 @@ def test_many_requests_for_all_keys_at_once(shards, request_, count, clients, ro
         for connection in connections:
             connection.send_command(request_.replace("SCAN 0", f"SCAN {SLOT}"))
         for connection in connections:
-            with suppress(redis.OutOfMemoryError, redis.ConnectionError):  # see docs/memory.md
+            with suppress(redis.OutOfMemoryError, redis.ConnectionError):  # see docs/memory-limits.md
                 reply = connection.read_response()
                 assert reply == count if request_ == "DBSIZE" else reply
         assert shards.client.dbsize() == count

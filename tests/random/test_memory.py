@@ -1,7 +1,7 @@
 """Two rules, for every type: reading or deleting takes no memory, and a copy takes no more than its original.
 
 Sizes are those of MEMORY USAGE, which unlike `used_memory` depends on nothing but the data.
-docs/memory.md lists the exceptions.
+docs/memory-limits.md lists the exceptions.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from tools.docs.markup import code_list, descriptions, heading_link, table
 
 _INTRODUCTION = """\
 The fields of `INFO [section ...]` on a node's own port. A proxy port
-[combines those of all nodes](../proxy-statistics.md).
+[combines those of all nodes](../proxy-commands.md#statistics).
 
 Sizes are in bytes, and a field that ends in `_human` repeats one with a unit. Counters start with the
 process; `CONFIG RESETSTAT` resets most of them. `<…>` is a variable part of a name. Fields that are always 0

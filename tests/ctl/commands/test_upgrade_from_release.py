@@ -1,4 +1,4 @@
-"""A real cluster of the last release is upgraded under load, as docs/operations.md says."""
+"""A real cluster of the last release is upgraded under load, as docs/upgrading.md says."""
 
 from __future__ import annotations
 

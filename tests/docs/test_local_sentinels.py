@@ -1,4 +1,4 @@
-"""The session with sentinels in docs/quick-start.md is run as it is typed, on ports of the test's own."""
+"""The local session in docs/sentinel.md is run as it is typed, on ports of the test's own."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_every_line_works_as_typed(
     free_port: Callable[[], int],
 ) -> None:
     """The failover is awaited at every sentinel, instead of the second that it usually needs."""
-    script = typed("docs/quick-start.md", "One primary with sentinels")
+    script = typed("docs/sentinel.md", "On one machine")
     for line, run in (("sleep 1 ", f"{REPLACED} "), ("ctl sentinel create ", "ctl sentinel create $PORTS ")):
         assert script.count(line) == 1
         script = script.replace(line, run)
