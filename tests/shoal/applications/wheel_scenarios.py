@@ -1,4 +1,7 @@
-"""What an installed wheel must do. test_installation.py and cibuildwheel run this outside the clone."""
+"""What an installed wheel must do.
+
+test_installation.py, .ci/smoke and cibuildwheel run this outside the clone.
+"""
 
 import redis
 import trustme

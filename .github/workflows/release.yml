@@ -1,0 +1,121 @@
+# CONTRIBUTING.md has the procedure. Only the last job may write, and it runs none of the code that was built.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash  # with pipefail
+
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - name: Check that the tag matches the version
+        run: |
+          version=$(sed -n 's/^SHOAL_VERSION = "\(.*\)"/\1/p' node/base/version.py)
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::The tag is $GITHUB_REF_NAME, but node/base/version.py calls for v$version"
+            exit 1
+          fi
+
+  ci:
+    needs: version
+    uses: ./.github/workflows/ci.yml
+
+  sdist:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: python:3.11-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: pip install --constraint constraints.txt build
+      - run: pyproject-build --sdist
+      - run: .ci/smoke dist/*.tar.gz
+      - uses: actions/upload-artifact@v7
+        with:
+          name: release-sdist
+          path: dist/
+          if-no-files-found: error
+
+  wheels:
+    needs: version
+    strategy:
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14"]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: python:${{ matrix.python }}-bookworm  # its glibc is older than the runner's
+      options: --init
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: make wheel
+      - run: .ci/smoke dist/*.whl
+      - uses: actions/upload-artifact@v7
+        with:
+          name: release-wheel-${{ matrix.python }}
+          path: dist/
+          if-no-files-found: error
+
+  image:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: docker build --file deploy/Dockerfile --tag "shoal:${GITHUB_REF_NAME#v}" .
+      - name: Check that a container becomes healthy and serves
+        run: |
+          docker run --detach --name shoal --network none "shoal:${GITHUB_REF_NAME#v}"
+          trap 'docker logs shoal' EXIT
+          timeout 60 sh -c 'until docker exec shoal node-health; do sleep 1; done'
+          docker exec shoal ctl shell --addr 127.0.0.1:6379 SET key served
+          docker exec shoal ctl shell --addr 127.0.0.1:6379 GET key | grep served
+      - name: Save the image
+        run: |
+          mkdir dist
+          docker save "shoal:${GITHUB_REF_NAME#v}" | gzip > "dist/shoal-image-${GITHUB_REF_NAME#v}-amd64.tar.gz"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: release-image
+          path: dist/
+          if-no-files-found: error
+
+  publish:
+    needs: [ci, sdist, wheels, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: release-*
+          merge-multiple: true
+      - run: sha256sum shoal-* > SHA256SUMS
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          changelog=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md
+          gh release create "$GITHUB_REF_NAME" shoal-* SHA256SUMS --repo "$GITHUB_REPOSITORY" --verify-tag \
+            --title "Shoal ${GITHUB_REF_NAME#v}" --notes "Read the [changelog]($changelog) before you upgrade."
