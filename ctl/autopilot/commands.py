@@ -36,6 +36,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.commands.durations import Duration
 from ctl.commands.successors import replica_comparison
 from ctl.errors import EXIT_FAILED, CtlError, StoppedByUserError, UsageError
 from ctl.execute.autopilot_status import pause, unpause
@@ -60,15 +61,15 @@ MODES = ("dry_run", "once", "pause", "resume")
 @click.option("--resume", is_flag=True, help="End a pause.")
 @click.option(
     "--grace-period",
-    type=click.FloatRange(0, GRACE_PERIOD_MAX_S),
-    help="Seconds before a failed node is replaced.  [default: the file's, or 60]",
+    type=Duration(0, GRACE_PERIOD_MAX_S),
+    help="Time before a failed node is replaced.  [default: the file's, or 60s]",
 )
 @click.option(
     "--timeout",
-    default=60.0,
-    type=click.FloatRange(0.1),
+    default="60s",
+    type=Duration(0.1),
     show_default=True,
-    help="Seconds for each step, except syncs and slot moves.",
+    help="Time for each step, except syncs and slot moves.",
 )
 @target_options
 @yes_option

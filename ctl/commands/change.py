@@ -21,6 +21,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.commands.durations import Duration
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.commands.successors import replica_comparison
 from ctl.errors import CtlError
@@ -150,14 +151,12 @@ def accept_data_option(function: Decorated) -> Decorated:
 
 
 def timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:
-    return click.option(
-        "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help=help_text
-    )
+    return click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help=help_text)
 
 
 def run_options(function: Decorated) -> Decorated:
     """Adds --timeout, --html, --yes, --json and the options that select the cluster."""
-    timeout = timeout_option("Seconds for each step, except moving slots.")
+    timeout = timeout_option("Time for each step, except moving slots.")
     by_migrate = click.option(
         "--no-atomic",
         is_flag=True,

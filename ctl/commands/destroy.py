@@ -15,6 +15,7 @@ from ctl.commands.common import (
     run,
     yes_option,
 )
+from ctl.commands.durations import Duration
 from ctl.errors import CtlError
 from ctl.execute.local import cluster as local
 from ctl.execute.local.cluster import LocalCluster
@@ -27,10 +28,10 @@ from ctl.render.formatting import plural
 @directory_option
 @click.option(
     "--timeout",
-    default=5.0,
-    type=click.FloatRange(0.1),
+    default="5s",
+    type=Duration(0.1),
     show_default=True,
-    help="Seconds to wait before nodes are killed.",
+    help="How long to wait before nodes are killed.",
 )
 @yes_option
 @json_option

@@ -22,6 +22,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.commands.durations import Duration
 from ctl.errors import EXIT_FAILED
 from ctl.execute.change import ChangeTarget, require_lockable
 from ctl.execute.due_saves import due_nodes
@@ -64,14 +65,12 @@ from ctl.render.progress import progress
 )
 @click.option(
     "--patience",
-    default=3.0,
-    type=click.FloatRange(0),
+    default="3s",
+    type=Duration(),
     show_default=True,
-    help="Seconds to wait for problems to clear by themselves.",
+    help="How long to wait for problems to clear by themselves.",
 )
-@click.option(
-    "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds for each step."
-)
+@click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help="Time for each step.")
 @maxmemory_option
 @target_options
 @yes_option

@@ -14,6 +14,7 @@ import click
 
 from ctl.commands.change import NEW_PASSWORD, ChangeOptions, change_options, propose
 from ctl.commands.common import Verb, run
+from ctl.commands.durations import Duration
 from ctl.errors import UsageError
 from ctl.execute.deployment import Deployment
 from ctl.execute.gather import require_own_addresses
@@ -53,17 +54,15 @@ def rotation_options(function: Decorated) -> Decorated:
     quiet = click.option(
         "--quiet-for",
         "quiet_s",
-        default=QUIET_S,
-        type=click.FloatRange(0),
-        metavar="SECONDS",
+        default=f"{QUIET_S:g}s",
+        type=Duration(),
         show_default=True,
         help="Drop the old password when it has been unused for this long.",
     )
     wait = click.option(
         "--wait",
         "wait_s",
-        type=click.FloatRange(0),
-        metavar="SECONDS",
+        type=Duration(),
         help="Stop waiting for clients after this long; `resume` continues.  [default: no limit]",
     )
     return user(file(quiet(wait(function))))

@@ -8,6 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, finished_cluster, json_option, run
+from ctl.commands.durations import Duration
 from ctl.errors import CtlError
 from ctl.execute.local.start import REPLACE_HINT, obstacles, start_nodes
 from ctl.execute.missed_rotation import require_rotated
@@ -20,9 +21,7 @@ from ctl.render.progress import progress_with_notes
 @click.command("start", cls=Verb, example="ctl cluster start 7001")
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @directory_option
-@click.option(
-    "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
-)
+@click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help="How long to wait.")
 @json_option
 def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:
     """Start the stopped nodes of a local cluster.

@@ -8,6 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, directory_option, json_option, local_cluster, run
+from ctl.commands.durations import Duration
 from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.local import cluster as local
@@ -27,10 +28,10 @@ from ctl.text import listed
 @directory_option
 @click.option(
     "--timeout",
-    default=local.STOP_TIMEOUT_S,
-    type=click.FloatRange(0.1),
+    default=f"{local.STOP_TIMEOUT_S:g}s",
+    type=Duration(0.1),
     show_default=True,
-    help="Seconds to wait.",
+    help="How long to wait.",
 )
 @json_option
 def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:

@@ -16,6 +16,7 @@ from ctl.commands.common import (
     target,
     target_options,
 )
+from ctl.commands.durations import Duration
 from ctl.errors import EXIT_FAILED, EXIT_UNREACHABLE, CtlError
 from ctl.execute.gather import gather, require_own_addresses
 from ctl.hot_keys.execute import track
@@ -31,7 +32,11 @@ KEYS_MAX = 64  # the most keys that a node reports
 
 @click.command("hot-keys", cls=Verb, example="ctl cluster hot-keys --seconds 30 --by traffic")
 @click.option(
-    "--seconds", default=5, type=click.IntRange(1, 3600), show_default=True, help="How long to track."
+    "--seconds",
+    default="5s",
+    type=Duration(1, 3600, whole=True),
+    show_default=True,
+    help="How long to track.",
 )
 @click.option(
     "--count", default=10, type=click.IntRange(1, KEYS_MAX), show_default=True, help="How many keys to show."

@@ -26,6 +26,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.commands.durations import Duration
 from ctl.errors import UsageError
 from ctl.importing.execute.cutover import reopen
 from ctl.importing.execute.dry_run import predict
@@ -50,7 +51,6 @@ from ctl.sources.plan.formats import FileFormat
 from ctl.sources.plan.origin import DataSource
 from ctl.verify.execute.content import content_of
 
-SECONDS = click.FloatRange(0.1)
 COPYING = (
     "live", "cutover", "scan", "db", "match", "exclude", "users", "replace", "skip_existing", "leftovers",
 )  # fmt: skip
@@ -75,10 +75,10 @@ COPYING = (
 )
 @click.option(
     "--pause",
-    default=30.0,
-    type=SECONDS,
+    default="30s",
+    type=Duration(0.1),
     show_default=True,
-    help="With --cutover: longest pause of the source's writes, in seconds.",
+    help="With --cutover: longest pause of the source's writes.",
 )
 @click.option("--reopen", is_flag=True, help="Let a source accept writes again after --cutover.")
 @click.option(
@@ -87,7 +87,11 @@ COPYING = (
     help="Use SCAN, DUMP and keyspace notifications, for a server that does not allow replication.",
 )
 @click.option(
-    "--timeout", default=60.0, type=SECONDS, show_default=True, help="Seconds to wait for a silent source."
+    "--timeout",
+    default="60s",
+    type=Duration(0.1),
+    show_default=True,
+    help="How long to wait for a silent source.",
 )
 @click.option("--dry-run", is_flag=True, help="Only read the source, and report what would fail.")
 @maxmemory_option

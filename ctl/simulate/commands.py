@@ -19,6 +19,7 @@ from ctl.commands.common import (
     target,
     target_options,
 )
+from ctl.commands.durations import Duration
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.errors import EXIT_FAILED, UsageError
 from ctl.execute.inspection import inspect
@@ -61,9 +62,7 @@ def fault_options(function: Decorated) -> Decorated:
 
 @click.command("simulate", cls=Verb, example="ctl simulate --nodes 120 --zones 3 --power-off zone:a")
 @fault_options
-@click.option(
-    "--duration", type=click.FloatRange(0.01, 3600), help="Seconds until the faults end.  [default: never]"
-)
+@click.option("--duration", type=Duration(0.01, 3600), help="Time until the faults end.  [default: never]")
 @click.option(
     "--nodes", type=click.IntRange(1, 2000), help="Simulate this many nodes, not a running cluster."
 )
@@ -76,8 +75,7 @@ def fault_options(function: Decorated) -> Decorated:
 @click.option("--witness", is_flag=True, help="Add a witness, on a host and in a zone of its own.")
 @click.option(
     "--node-timeout",
-    type=click.IntRange(100, PERIOD_MS_MAX),
-    metavar="MS",
+    type=Duration(100, PERIOD_MS_MAX, unit="ms", whole=True),
     help=f"Set {NODE_TIMEOUT} on all nodes.",
 )
 @click.option(
@@ -86,9 +84,8 @@ def fault_options(function: Decorated) -> Decorated:
 @click.option(
     "--latency",
     default=1,
-    type=click.IntRange(1, 1000),
-    metavar="MS",
-    help="Delay of a message.  [default: 1]",
+    type=Duration(1, 1000, unit="ms", whole=True),
+    help="Delay of a message.  [default: 1ms]",
 )
 @click.option("--seed", default=1, show_default=True, help="The same seed gives the same run.")
 @html_option

@@ -12,6 +12,7 @@ from ctl.backup.commands.selection import selection_of
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.render.report import transfer_progress
 from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
+from ctl.commands.durations import Duration
 from ctl.errors import EXIT_FAILED, UsageError
 from ctl.render import json_output
 from ctl.render.console import say
@@ -27,7 +28,7 @@ from ctl.verify.execute.run import VerifyOptions, verify_replicas, verify_server
 from ctl.verify.plan import VerifyReport
 from ctl.verify.render import report_document, report_lines
 
-SECONDS = click.FloatRange(0.1, 86_400)
+WAIT = Duration(0.1, 86_400)
 
 
 @click.command("verify", cls=Verb, example="ctl cluster verify 10.0.0.9:6379")
@@ -37,16 +38,15 @@ SECONDS = click.FloatRange(0.1, 86_400)
 @click.option(
     "--ttl-tolerance",
     default=0,
-    type=click.IntRange(0, 10**8),
-    metavar="SECONDS",
+    type=Duration(0, 10**8, whole=True),
     help="Accept expiry times that differ by this much.",
 )
 @click.option(
     "--pause",
-    type=SECONDS,
-    help="Pause the source's writes for at most this many seconds, to compare keys that keep changing.",
+    type=WAIT,
+    help="Pause the source's writes for at most this long, to compare keys that keep changing.",
 )
-@click.option("--timeout", default=60.0, type=SECONDS, show_default=True, help="Seconds to wait for a node.")
+@click.option("--timeout", default="60s", type=WAIT, show_default=True, help="How long to wait for a node.")
 @target_options
 @json_option
 def command(source: str | None, as_json: bool, **options: Any) -> None:

@@ -23,6 +23,7 @@ from ctl.commands.common import (
     target,
     target_options,
 )
+from ctl.commands.durations import Duration
 from ctl.commands.unfinished import unfinished_findings
 from ctl.errors import CtlError
 from ctl.plan.findings.finding import Finding
@@ -37,9 +38,7 @@ Show: TypeAlias = Callable[[Sample | None, Sample, Sequence[ClusterEvent]], None
 
 
 @click.command("watch", cls=Verb, example="ctl cluster watch --interval 0.5")
-@click.option(
-    "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between updates."
-)
+@click.option("--interval", default="1s", type=Duration(0.1), show_default=True, help="Time between updates.")
 @click.option("--count", type=click.IntRange(1), help="Stop after this many updates.")
 @addresses_argument
 @target_options

@@ -13,18 +13,23 @@ import click
 
 from ctl.cli import LazyGroup, cli
 from ctl.commands.common import SharedOption
+from ctl.commands.durations import Duration
 from ctl.errors import EXIT_STATUSES
 from tools.docs.markup import code_block, code_list, descriptions, escape, heading_link, table
 
 _INTRODUCTION = """\
 Every verb, option and [finding](#findings) of `ctl`. `--help` prints the same for one verb.
 The [guide](../ctl.md) explains how `ctl` selects a cluster, plans a change and recovers from an
-interruption."""
+interruption.
+
+A `DURATION` is written as `500ms`, `90s`, `5m`, `6h`, `7d` or `1h30m`. A bare number means seconds, or
+milliseconds where the option shows `MS`. Except for `--timeout`, those of `backup` and `archive` need a
+unit."""
 _HEAD = ("option", "meaning")
 
 
 def blocks() -> Iterator[str]:
-    verbs = list(_verbs(click.Context(cli, info_name="ctl", **cli.context_settings)))
+    verbs = list(verb_contexts(click.Context(cli, info_name="ctl", **cli.context_settings)))
     common = _common_options(verbs)
     yield "# ctl reference"
     yield _INTRODUCTION
@@ -49,14 +54,14 @@ def blocks() -> Iterator[str]:
         yield table(("code", "severity", "meaning"), rows)
 
 
-def _verbs(ctx: click.Context) -> Iterator[click.Context]:
+def verb_contexts(ctx: click.Context) -> Iterator[click.Context]:
     """Yields a context for each verb below a group."""
     assert isinstance(ctx.command, click.Group)
     for name in ctx.command.commands or ctx.command.list_commands(ctx):
         command = ctx.command.get_command(ctx, name)
         assert command is not None
         child = command.make_context(name, [], ctx, resilient_parsing=True)  # this loads a lazy verb
-        yield from _verbs(child) if isinstance(command, click.Group) else [child]
+        yield from verb_contexts(child) if isinstance(command, click.Group) else [child]
 
 
 def _section(ctx: click.Context) -> str:
@@ -115,6 +120,8 @@ def _row(option: click.Option, ctx: click.Context) -> tuple[str, str]:
         values = choices or option.make_metavar(ctx).removesuffix(" RANGE").split("|")
         names += " " + r" \| ".join(f"`{value}`" for value in values)
     extra = option.get_help_extra(ctx)
+    if isinstance(option.type, Duration):
+        extra["range"] = option.type.describe_range()
     facts = {"Default": extra.get("default"), "Range": extra.get("range"), "Variable": option.envvar}
     sentences = [escape(option.help or ""), *(f"{name}: `{fact}`." for name, fact in facts.items() if fact)]
     return names, " ".join([*sentences, "Required."] if option.required else sentences).strip()

@@ -11,6 +11,7 @@ from typing import Any
 
 from ctl.autopilot.plan.spec import Spec
 from ctl.errors import UsageError
+from ctl.plan.durations import duration_ms
 from ctl.snapshot import Address
 from ctl.text import count
 from ctl.urls import resembles_url
@@ -25,7 +26,7 @@ EXAMPLES = {
     "replicas": "1",
     "nodes": '["10.0.0.1:6379", "shoal.example.com:6379"]',
     "witnesses": '["10.0.2.1:6379"]',
-    "grace-period": "60",
+    "grace-period": '"90s"',
     "rebalance": '"load"',
 }
 OTHER_NAMES = {"primaries": "shards", "masters": "shards", "spares": "nodes", "pool": "nodes"}
@@ -121,8 +122,10 @@ def _integer(key: str, value: object, least: int, most: int) -> int:
 
 
 def _seconds(key: str, value: object) -> float:
+    if isinstance(value, str) and (ms := duration_ms(value)) is not None:
+        value = float(ms / 1000)
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= GRACE_PERIOD_MAX_S:
-        raise _InvalidError(key, f"{key} must be a number of seconds from 0 to {GRACE_PERIOD_MAX_S}")
+        raise _InvalidError(key, f"{key} must be a duration from 0 to {GRACE_PERIOD_MAX_S} seconds")
     return float(value)
 
 

@@ -13,13 +13,13 @@ import click
 import trio
 
 from ctl.backup.commands.options import (
+    PERIOD,
     archive_options,
     archive_settings_of,
     keep_options,
     max_age_option,
     request_of,
     schedule_of,
-    seconds,
     snapshot_options,
     store_options,
 )
@@ -34,7 +34,7 @@ from ctl.render.console import say
 
 @click.command("archive", cls=Verb, example="ctl cluster archive /backups --keep-daily 7 --keep-changes 2d")
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
-@click.option("--every", type=seconds, metavar="TIME", help="Time between backups.  [default: 1d]")
+@click.option("--every", type=PERIOD, help="Time between backups.  [default: 1d]")
 @keep_options
 @archive_options()
 @store_options

@@ -12,13 +12,13 @@ import click
 from ctl.backup.commands.archive import archive_until_stopped
 from ctl.backup.commands.check import AgeLimits, check_folder, check_one, list_folder, show_one
 from ctl.backup.commands.options import (
+    PERIOD,
     archive_options,
     keep_of,
     keep_options,
     max_age_option,
     request_of,
     schedule_of,
-    seconds,
     snapshot_options,
     store_options,
 )
@@ -47,7 +47,7 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
 @snapshot_options
 @keep_options
-@click.option("--every", type=seconds, metavar="TIME", help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
+@click.option("--every", type=PERIOD, help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
 @max_age_option
 @store_options
 @click.option("--follow", is_flag=True, hidden=True)
@@ -56,8 +56,7 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
 @click.option("--list", "list_only", is_flag=True, help="Only list the backups in DIR.")
 @click.option(
     "--max-lag",
-    type=seconds,
-    metavar="TIME",
+    type=PERIOD,
     help="With --list, fail if the archive of changes is further behind.",
 )
 @click.option("--dry-run", is_flag=True, help="Show which node would provide what.")

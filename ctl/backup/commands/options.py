@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
@@ -14,9 +13,9 @@ from ctl.backup.execute.archive.writer import STORE_EVERY_S, ArchiveSettings
 from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.store import FILE_TIMEOUT_S, ObjectStore
 from ctl.backup.execute.take import BackupRequest
-from ctl.backup.plan.archive.times import UNIT_SECONDS
 from ctl.backup.plan.series import Retention
 from ctl.commands.common import target
+from ctl.commands.durations import Duration
 from ctl.errors import UsageError
 from ctl.execute.local.cluster import server_command
 
@@ -24,15 +23,7 @@ Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 DAILY_S = 26 * 3600.0
 """One day, plus some time for the backup itself."""
-_duration = re.compile(r"(\d+(?:\.\d+)?)([smhdw])").fullmatch
-
-
-def seconds(text: str | float) -> float:
-    """A click type: `90m`, `6h`, `1d`."""
-    found = _duration(text) if isinstance(text, str) else None
-    if found is None or not float(found[1]):
-        raise click.BadParameter(f"{text!r} is not a duration. Write 90m, 6h or 1d.")
-    return float(found[1]) * UNIT_SECONDS[found[2]]
+PERIOD = Duration(0.001, needs_unit=True)
 
 
 def snapshot_options(function: Decorated) -> Decorated:
@@ -51,10 +42,10 @@ def snapshot_options(function: Decorated) -> Decorated:
             ),
             click.option(
                 "--timeout",
-                default=60.0,
-                type=click.FloatRange(0.1),
+                default="60s",
+                type=Duration(0.1),
                 show_default=True,
-                help="Seconds to wait for a silent node.",
+                help="How long to wait for a silent node.",
             ),
         )
     ):
@@ -103,7 +94,7 @@ def max_age_option(function: Decorated) -> Decorated:
         "Maximum age of the last good backup, for `backup --list`, `status` and metrics.  "
         "[default: twice --every, or 26h]"
     )
-    return click.option("--max-age", type=seconds, metavar="TIME", help=text)(function)
+    return click.option("--max-age", type=PERIOD, help=text)(function)
 
 
 def keep_of(options: Mapping[str, Any]) -> Retention:
@@ -114,15 +105,13 @@ def archive_options(*, hidden: bool = False) -> Callable[[Decorated], Decorated]
     """Adds the options that `archive_settings_of` reads."""
     keep = click.option(
         "--keep-changes",
-        type=seconds,
-        metavar="TIME",
+        type=PERIOD,
         hidden=hidden,
         help="How far back changes are kept.  [default: to the oldest backup]",
     )
     upload = click.option(
         "--store-every",
-        type=seconds,
-        metavar="TIME",
+        type=PERIOD,
         hidden=hidden,
         help="How often changes are put into the store.  [default: 1m]",
     )
@@ -140,10 +129,9 @@ def store_options(function: Decorated) -> Decorated:
     """Adds all the options that `store_of` reads."""
     timeout = click.option(
         "--store-timeout",
-        type=seconds,
+        type=PERIOD,
         default="1h",
         show_default=True,
-        metavar="TIME",
         help="Time limit for each store command, per file.",
     )
     remove = _command("remove", "Command that removes $BACKUP_NAME from the store.")

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import click
 
 from ctl.commands.common import ClusterTarget, confirm, json_option, run, target, target_options, yes_option
+from ctl.commands.durations import Duration
 from ctl.commands.successors import replica_comparison
 from ctl.drill.commands.output import FILE, limits_of, pages_of, report_options, show
 from ctl.drill.execute.run import DrillOptions, run_drill
@@ -44,16 +45,19 @@ Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 def drill_options(function: Decorated, timeout_s: float = 60.0) -> Decorated:
     """Adds the options for limits, the workload, the report, and selecting the cluster."""
-    number = click.FloatRange
-    count = click.IntRange
     for name, values, default, text in reversed(
         (
             ("--history", FILE, None, "Record every operation in FILE, for `ctl drill report`."),
-            ("--rate", number(1, 10_000), 100.0, "Writes per second and shard."),
-            ("--keys", count(1, 16384), 128, "Keys per shard."),
-            ("--client-timeout-ms", count(10), 500, "How long clients wait for a reply."),
-            ("--warm-up", number(0), 2.0, "Seconds of load before the fault."),
-            ("--timeout", number(0.1), timeout_s, "Seconds allowed for recovery."),
+            ("--rate", click.FloatRange(1, 10_000), 100.0, "Writes per second and shard."),
+            ("--keys", click.IntRange(1, 16384), 128, "Keys per shard."),
+            (
+                "--client-timeout-ms",
+                Duration(10, unit="ms", whole=True),
+                "500ms",
+                "How long clients wait for a reply.",
+            ),
+            ("--warm-up", Duration(), "2s", "How long the load runs before the fault."),
+            ("--timeout", Duration(0.1), f"{timeout_s:g}s", "Time allowed for recovery."),
         )
     ):
         shown = default is not None
@@ -62,8 +66,8 @@ def drill_options(function: Decorated, timeout_s: float = 60.0) -> Decorated:
 
 
 def duration_option(function: Decorated) -> Decorated:
-    text = "Seconds that the fault lasts; 2.5 node timeouts (at least 3 s) unless given."
-    return click.option("--duration", type=click.FloatRange(0.1, 3600), help=text)(function)
+    text = "How long the fault lasts; 2.5 node timeouts (at least 3 s) unless given."
+    return click.option("--duration", type=Duration(0.1, 3600), help=text)(function)
 
 
 def command_options(function: Decorated) -> Decorated:

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 import click
 
+from ctl.commands.durations import Duration
 from ctl.commands.report_files import html_option, require_writable, write_pages
 from ctl.drill.plan.report import DrillLimits, DrillReport
 from ctl.drill.render.page import drill_page
@@ -28,7 +29,7 @@ def report_options(function: Decorated) -> Decorated:
     function = html_option(function)
     for name, values, text in reversed(
         (
-            ("--max-unavailable-ms", click.FloatRange(0), "Longest time that a shard may refuse writes."),
+            ("--max-unavailable-ms", Duration(unit="ms"), "Longest time that a shard may refuse writes."),
             (
                 "--max-lost",
                 click.IntRange(0),

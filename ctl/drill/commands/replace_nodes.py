@@ -12,6 +12,7 @@ from ctl.autopilot.execute.spec_source import SpecFile
 from ctl.autopilot.plan.spec import Spec
 from ctl.commands.addresses import node_name
 from ctl.commands.common import ClusterTarget, Verb
+from ctl.commands.durations import Duration
 from ctl.drill.commands.common import drill, drill_options
 from ctl.drill.commands.output import FILE
 from ctl.drill.plan.autopilot import GRACE_PERIOD_S, with_autopilot
@@ -27,8 +28,8 @@ TIMEOUT_S = 300.0
 @click.option("--file", type=FILE, help="The file for the drill's own autopilot, which names spare nodes.")
 @click.option(
     "--grace-period",
-    type=click.FloatRange(0, 86_400),
-    help=f"Seconds before that autopilot replaces a node.  [default: the file's, or {GRACE_PERIOD_S:g}]",
+    type=Duration(0, 86_400),
+    help=f"Time before that autopilot replaces a node.  [default: the file's, or {GRACE_PERIOD_S:g}s]",
 )
 @click.option(
     "--fault-command",

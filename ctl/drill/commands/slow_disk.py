@@ -8,6 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb
+from ctl.commands.durations import Duration
 from ctl.drill.commands.common import drill, drill_options
 
 
@@ -15,14 +16,12 @@ from ctl.drill.commands.common import drill, drill_options
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @click.option(
     "--delay-ms",
-    default=1000,
+    default="1000ms",
     show_default=True,
-    type=click.IntRange(1, 60_000),
-    help="Milliseconds added to each sync.",
+    type=Duration(1, 60_000, unit="ms", whole=True),
+    help="Time added to each sync.",
 )
-@click.option(
-    "--duration", type=click.FloatRange(0.1, 3600), help="Seconds that the fault lasts.  [default: 10]"
-)
+@click.option("--duration", type=Duration(0.1, 3600), help="How long the fault lasts.  [default: 10s]")
 @drill_options
 def command(nodes: tuple[str, ...], delay_ms: int, duration: float | None, **options: Any) -> None:
     """Slow down disk syncs on some nodes under load, and report.

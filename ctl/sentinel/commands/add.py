@@ -8,6 +8,7 @@ import click
 
 from ctl.commands.addresses import address
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.commands.durations import Duration
 from ctl.errors import UsageError
 from ctl.execute.gather import require_own_addresses
 from ctl.plan.steps import Note, OnEvent
@@ -32,9 +33,7 @@ from ctl.snapshot import Address
 @click.command("add", cls=Verb, example="ctl sentinel add 10.0.0.4:6379")
 @click.argument("where", type=address, required=False, metavar="[HOST:PORT]")
 @click.option("--sentinel", is_flag=True, help="Add a sentinel, not a replica.")
-@click.option(
-    "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
-)
+@click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help="How long to wait.")
 @watch_options
 @yes_option
 @json_option

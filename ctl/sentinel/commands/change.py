@@ -40,5 +40,5 @@ def watched_change_options(function: Decorated) -> Decorated:
 
 def watched_run_options(function: Decorated) -> Decorated:
     """Adds --timeout, --html, --yes, --json and the options that select the sentinels."""
-    timeout = timeout_option("Seconds for each step, except waiting for clients.")
+    timeout = timeout_option("Time for each step, except waiting for clients.")
     return timeout(html_option(watch_options(yes_option(json_option(function)))))

@@ -8,6 +8,7 @@ import click
 
 from ctl.commands.common import Verb, json_option, yes_option
 from ctl.commands.destroy import destroy
+from ctl.commands.durations import Duration
 from ctl.sentinel.commands.common import directory_option, local_sentinels
 
 
@@ -15,10 +16,10 @@ from ctl.sentinel.commands.common import directory_option, local_sentinels
 @directory_option
 @click.option(
     "--timeout",
-    default=5.0,
-    type=click.FloatRange(0.1),
+    default="5s",
+    type=Duration(0.1),
     show_default=True,
-    help="Seconds to wait before they are killed.",
+    help="How long to wait before they are killed.",
 )
 @yes_option
 @json_option

@@ -9,6 +9,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.commands.durations import Duration
 from ctl.errors import CtlError
 from ctl.execute.durable import required_replicas
 from ctl.execute.fleet import Fleet
@@ -30,9 +31,7 @@ from ctl.sentinel.snapshot import SentinelSnapshot
 
 @click.command("remove", cls=Verb, example="ctl sentinel remove 6381")
 @click.argument("node", type=node_name)
-@click.option(
-    "--timeout", default=120.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
-)
+@click.option("--timeout", default="120s", type=Duration(0.1), show_default=True, help="How long to wait.")
 @watch_options
 @yes_option
 @json_option

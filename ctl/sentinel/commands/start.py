@@ -8,6 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, json_option, require_created, run
+from ctl.commands.durations import Duration
 from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import directory_option, local_sentinels
 from ctl.sentinel.execute.local import start_watched
@@ -17,9 +18,7 @@ from ctl.sentinel.render import show
 @click.command("start", cls=Verb, example="ctl sentinel start 6379")
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @directory_option
-@click.option(
-    "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
-)
+@click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help="How long to wait.")
 @json_option
 def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:
     """Start stopped local servers and sentinels.

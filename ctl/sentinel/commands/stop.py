@@ -8,6 +8,7 @@ import click
 
 from ctl.commands.addresses import node_name
 from ctl.commands.common import Verb, json_option
+from ctl.commands.durations import Duration
 from ctl.commands.stop import stop_nodes
 from ctl.execute.local.cluster import STOP_TIMEOUT_S
 from ctl.sentinel.commands.common import directory_option, local_sentinels
@@ -18,10 +19,10 @@ from ctl.sentinel.commands.common import directory_option, local_sentinels
 @directory_option
 @click.option(
     "--timeout",
-    default=STOP_TIMEOUT_S,
-    type=click.FloatRange(0.1),
+    default=f"{STOP_TIMEOUT_S:g}s",
+    type=Duration(0.1),
     show_default=True,
-    help="Seconds to wait.",
+    help="How long to wait.",
 )
 @json_option
 def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:

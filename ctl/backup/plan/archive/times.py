@@ -17,17 +17,15 @@ from typing import NamedTuple
 from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
 from ctl.backup.plan.backup import BackupError
 from ctl.errors import CtlError, UsageError
+from ctl.plan.durations import duration_ms
 from ctl.text import one_line
 
-UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 TIME_FORMS = "2026-07-01T14:30:00Z, '2026-07-01 16:30+02:00', '10m ago', a Unix time or latest"
 WRONG_CLOCK = "the archiver's clock went back, or differed from the nodes' clocks"
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _MILLISECOND = timedelta(milliseconds=1)
 _SHOWN_CANDIDATES = 6
-_AMOUNT = r"(\d{1,9}(?:\.\d+)?) ?(s|m|h|d|w|(?:sec|second|min|minute|hour|day|week)s?) ?"
-_AGO = re.compile(rf"(?:{_AMOUNT})+ago")
 _UNIX = re.compile(r"@?(?:(?P<ms>\d{13})|(?P<seconds>\d{10})(?:\.(?P<fraction>\d+))?)")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d")
 _CLOCK = re.compile(
@@ -71,9 +69,8 @@ def parse_time(text: str, now_ms: int, index: ArchiveIndex, local_zone: tzinfo |
         return restorable_range(index)[1]
     if text == "now":
         return now_ms
-    if _AGO.fullmatch(text):
-        ago_s = sum(float(number) * UNIT_SECONDS[unit[0]] for number, unit in re.findall(_AMOUNT, text))
-        return max(0, now_ms - round(ago_s * 1000))
+    if text.endswith("ago") and (ago_ms := duration_ms(text.removesuffix("ago"))) is not None:
+        return max(0, now_ms - round(ago_ms))
     if found := _UNIX.fullmatch(text):
         return int(found["ms"] or found["seconds"] + (found["fraction"] or "").ljust(3, "0")[:3])
     first_ms = index.periods[0].first_ms if index.periods else now_ms

@@ -44,6 +44,8 @@ def test_every_key(data: bytes) -> None:
         (b"shards = 0", 1, "from 1 to"),
         (b'replicas = "1"', 1, "whole number"),
         (b"grace-period = nan", 1, "seconds"),
+        (b'grace-period = "31d"', 1, "from 0 to"),
+        (b'grace-period = "soon"', 1, '"90s"'),
         (b"rebalance = []", 1, '"memory"'),
         (b'nodes = [\n"a:1",\n"a",\n"a:2"]', 3, "not host:port"),
         (b'nodes = [\n"10.0.0.256:1"]', 2, "not host:port"),
@@ -60,6 +62,10 @@ def test_a_mistake_names_its_line(data: bytes, line: int, text: str) -> None:
         parse_spec(data, "f")
     assert text in f"{caught.value.text} {caught.value.hint}"
     assert "secret" not in caught.value.text
+
+
+def test_the_grace_period_takes_a_unit() -> None:
+    assert parse_spec(b'grace-period = "5m"', "f").grace_period_s == 300
 
 
 def test_damaged_files_raise_only_usage_errors() -> None:

@@ -58,7 +58,7 @@ def test_every_millisecond_round_trips():
 @pytest.mark.parametrize(
     "text",
     [
-        "", "10m", "5ms ago", "1 month ago", "1M ago", "1430", "20260701", "2026-02-30T10:00Z", "25:00Z",
+        "", "10m", "5us ago", "1 month ago", "1M ago", "1430", "20260701", "2026-02-30T10:00Z", "25:00Z",
         "12:00 CST", "12:00+25", "07/01/2026 12:00Z", "0001-01-01T00:00+05", "9999-12-31T23:59-05",
     ],
 )  # fmt: skip
