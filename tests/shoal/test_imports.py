@@ -32,7 +32,7 @@ CLUSTER_ONLY = """
     node.fanout.parts node.proxy.forwarding node.proxy.shared_state
 """
 HELP_WITHOUT = "asyncio crcmod gossip hiredis node prompt_toolkit rich trio"
-STATUS_WITHOUT = "asyncio msgpack node.app node.dispatch node.net node.formats"
+STATUS_WITHOUT = "asyncio dateutil msgpack node.app node.dispatch node.net node.formats"
 TESTING_WITHOUT = "asyncio click ctl gossip node pytest trio shoal.testing.supervisor"
 # The arguments or the configuration decide on these during the start.
 ONLY_AT_START = """
@@ -89,7 +89,7 @@ def test_an_empty_node_imports_only_what_it_uses(in_cluster: str, free_port, tmp
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "verb", ["autopilot", "backup", "dashboard", "import", "reshard", "upgrade", "watch"]
+    "verb", ["archive", "autopilot", "backup", "dashboard", "import", "reshard", "upgrade", "watch"]
 )
 def test_a_verb_that_runs_for_long_imports_nothing_later(verb: str) -> None:
     assert not not_yet_imported(imported(CTL.format(["cluster", verb, "--help"])))

@@ -19,11 +19,19 @@ from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.key_history import key_changes
 from ctl.backup.plan.archive.flushes import Flush
 from ctl.backup.plan.archive.key_changes import KeyChange
-from ctl.backup.plan.archive.times import TIME_FORMS, format_time, gaps_in, parse_range, periods_in
+from ctl.backup.plan.archive.times import (
+    TIME_FORMS,
+    format_time,
+    gaps_in,
+    parse_range,
+    periods_in,
+    understood,
+)
 from ctl.backup.render.archive import print_store_only
 from ctl.backup.render.history import EventPrinter, print_periods
 from ctl.commands.common import ENDS, Verb, json_option, run
 from ctl.errors import UsageError
+from ctl.render.console import say
 from ctl.text import quoted
 
 
@@ -59,6 +67,9 @@ def command(folder: Path, flushes: bool, key: bytes | None, db: int | None, **op
                 print_store_only(
                     folder, archive.catalog, has_unindexed_changes=await archive.has_unindexed_changes()
                 )
+            for name in () if as_json else ("since", "until"):
+                if line := understood(f"--{name}", options[name], now_ms, archive.index):
+                    say(line, err=True)
             times = parse_range(options["since"], options["until"], now_ms, archive.index)
             gaps = gaps_in(archive.index, times)
             if flushes or key is not None:

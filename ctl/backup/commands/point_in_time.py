@@ -26,6 +26,7 @@ from ctl.backup.plan.archive.times import (
     parse_time,
     restorable_range,
     starting_point_for,
+    understood,
 )
 from ctl.backup.plan.restore import RestoreSource
 from ctl.backup.plan.selection import KeySelection
@@ -35,6 +36,7 @@ from ctl.backup.render.archive import print_store_only
 from ctl.commands.common import ENDS, run
 from ctl.errors import CtlError, UsageError
 from ctl.execute.local.node_conf import quoted
+from ctl.render.console import say
 
 _OPTIONS = (
     click.option("--at", metavar="TIME", help=f"Restore the data of this moment: {TIME_FORMS}."),
@@ -89,6 +91,8 @@ def rebuilt(
             if wants_end and (has_more or await archive.has_successor()):
                 raise _not_latest(archive)
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
+            if not options["as_json"] and (line := understood("--at", options["at"], now_ms, archive.index)):
+                say(line, err=True)
             flush = (
                 await find_flush(archive, at_ms, replay.original_names) if options["before_flush"] else None
             )

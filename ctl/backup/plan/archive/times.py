@@ -1,38 +1,25 @@
-"""Times as users write them, and whether an archive can restore them.
-
-A restore to the wrong hour looks like a success, so nothing is guessed. A time without a zone may be local,
-as in a node's log, or UTC, as in a backup's name. A time without a date may be on any day of the archive.
-Either is accepted only if all readings agree.
-"""
+"""Times as users write them, and whether an archive can restore them."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from datetime import tzinfo
 from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple
 
+from ctl.backup.plan.archive.calendar_time import parse_calendar_time, utc_datetime
 from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
 from ctl.backup.plan.backup import BackupError
 from ctl.errors import CtlError, UsageError
 from ctl.plan.durations import duration_ms
-from ctl.text import one_line
+from ctl.text import one_line, span
 
-TIME_FORMS = "2026-07-01T14:30:00Z, '2026-07-01 16:30+02:00', '10m ago', a Unix time or latest"
+TIME_FORMS = "2026-07-01T14:30:00Z, 'yesterday 14:30', '10m ago', a log's timestamp, a Unix time or latest"
 WRONG_CLOCK = "the archiver's clock went back, or differed from the nodes' clocks"
 
-_EPOCH = datetime.fromtimestamp(0, UTC)
-_MILLISECOND = timedelta(milliseconds=1)
-_SHOWN_CANDIDATES = 6
 _UNIX = re.compile(r"@?(?:(?P<ms>\d{13})|(?P<seconds>\d{10})(?:\.(?P<fraction>\d+))?)")
-_DATE = re.compile(r"\d{4}-\d\d-\d\d")
-_CLOCK = re.compile(
-    r"(?:(?P<date>\d{4}-?\d\d-?\d\d)[Tt ])?"
-    r"(?P<clock>\d?\d:\d\d(?::\d\d(?:[.,]\d+)?)?|(?<=T)\d{6}(?:[.,]\d+)?)"
-    r" ?(?:(?P<utc>(?i:Z|UTC|GMT))|(?P<offset>[+-]\d\d(?::?[0-5]\d)?))?"
-)
 
 
 class TimeRange(NamedTuple):
@@ -55,7 +42,7 @@ class Gap(NamedTuple):
 @lru_cache(maxsize=4)  # a key's history repeats each time for all changes between two checkpoints
 def format_time(time_ms: int) -> str:
     """`2026-07-01T14:30:00.250Z`, which `parse_time` reads back exactly."""
-    return _datetime(time_ms).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return utc_datetime(time_ms).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def parse_time(text: str, now_ms: int, index: ArchiveIndex, local_zone: tzinfo | None = None) -> int:
@@ -75,62 +62,25 @@ def parse_time(text: str, now_ms: int, index: ArchiveIndex, local_zone: tzinfo |
         return int(found["ms"] or found["seconds"] + (found["fraction"] or "").ljust(3, "0")[:3])
     first_ms = index.periods[0].first_ms if index.periods else now_ms
     try:
-        return _parse_calendar_time(text, range(first_ms, now_ms + 1), local_zone)
+        return parse_calendar_time(text, range(first_ms, now_ms + 1), local_zone)
     except (ValueError, OverflowError):
         raise UsageError(f"'{one_line(text)}' is not a valid time", f"Write {TIME_FORMS}.") from None
 
 
-def _parse_calendar_time(text: str, archived_ms: range, local_zone: tzinfo | None) -> int:
-    if _DATE.fullmatch(text):
-        day = date.fromisoformat(text)
-        raise _ambiguous(text, "it has no time of day", [f"{day}T00:00:00Z", f"{day}T23:59:59Z"])
-    if (found := _CLOCK.fullmatch(text)) is None:
-        raise ValueError(text)
-    padding = "0" if found["clock"][1] == ":" else ""
-    clock = time.fromisoformat(padding + found["clock"] + ("Z" if found["utc"] else found["offset"] or ""))
-    by_zone = [
-        _on_day(date.fromisoformat(found["date"]), clock, zone)
-        if found["date"]
-        else _on_any_day(archived_ms, clock, zone)
-        for zone in ([clock.tzinfo] if clock.tzinfo else [local_zone, UTC])
-    ]
-    candidates = {time_ms: written for each in by_zone for time_ms, written in each.items()}
-    if len(candidates) == 1:
-        return next(iter(candidates))
-    reasons = ["it has no time zone"] if by_zone[0].keys() != by_zone[-1].keys() else []
-    if any(len(each) > 1 for each in by_zone):
-        reasons.append("the clocks changed at that hour" if found["date"] else "it has no date")
-    latest = sorted(candidates)[-_SHOWN_CANDIDATES:]
-    raise _ambiguous(text, " and ".join(reasons), (candidates[time_ms] for time_ms in latest))
-
-
-def _on_day(day: date, clock: time, zone: tzinfo | None) -> dict[int, str]:
-    """Each reading, with an unambiguous way to write it. There are two at an hour when the clocks change."""
-    readings = {}
-    for fold in (0, 1):
-        moment = datetime.combine(day, clock.replace(fold=fold), zone).astimezone(UTC)
-        written = moment.astimezone(zone).isoformat().replace("+00:00", "Z")
-        readings[(moment - _EPOCH) // _MILLISECOND] = written
-    return readings
-
-
-def _on_any_day(archived_ms: range, clock: time, zone: tzinfo | None) -> dict[int, str]:
-    """The readings since the archive began; if there are none, those of today."""
-    first, today = (_datetime(ms).astimezone(zone).date() for ms in (archived_ms.start, archived_ms.stop))
-    return {
-        time_ms: written
-        for days in range((today - first).days + 1)
-        for time_ms, written in _on_day(first + timedelta(days), clock, zone).items()
-        if time_ms in archived_ms
-    } or _on_day(today, clock, zone)
-
-
-def _datetime(time_ms: int) -> datetime:
-    return _EPOCH + time_ms * _MILLISECOND
-
-
-def _ambiguous(text: str, reason: str, candidates: Iterable[str]) -> UsageError:
-    return UsageError(f"'{text}' is ambiguous: {reason}", f"Write {' or '.join(candidates)} instead.")
+def understood(
+    option: str, text: str | None, now_ms: int, index: ArchiveIndex, local_zone: tzinfo | None = None
+) -> str:
+    """Says how `parse_time` reads an option's value. Empty if that is obvious."""
+    if text is None or text == "latest":
+        return ""
+    time_ms = parse_time(text, now_ms, index, local_zone)
+    if text == format_time(time_ms):
+        return ""
+    line = f"{option} '{one_line(text)}' is {format_time(time_ms)}"
+    if time_ms > now_ms:
+        return f"{line} (in the future)"
+    local = utc_datetime(time_ms).astimezone(local_zone)
+    return f"{line} ({local:%a %H:%M:%S %Z}, {span((now_ms - time_ms) / 1000)} ago)"
 
 
 def require_intact(index: ArchiveIndex) -> None:

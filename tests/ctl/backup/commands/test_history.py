@@ -107,6 +107,9 @@ def test_a_flush_of_the_cluster_is_one_line_and_can_be_undone(ctl, cluster, arch
     after = format_time(archiver.moment())
     assert history(ctl, archiver, "--flushes", "--since", after)["flushes"] == []
     assert history(ctl, archiver, "--flushes", "--until", before)["flushes"] == []
+    assert f" UTC' is {after} (" in ctl(
+        "history", str(archiver.folder), "--until", after.replace("Z", " UTC")
+    )
     output = ctl("history", str(archiver.folder), "--flushes")
     assert "Z  FLUSHALL on 3 of 3 shards\n1 flush from" in output
     paste(ctl, cluster, output)

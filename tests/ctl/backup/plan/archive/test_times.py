@@ -12,6 +12,7 @@ from ctl.backup.plan.archive.times import (
     parse_time,
     periods_in,
     starting_point_for,
+    understood,
 )
 from ctl.errors import CtlError, UsageError
 
@@ -38,6 +39,10 @@ def candidates(error):
         "2026-07-01T12:00:00Z", "2026-07-01 14:00+02:00", "2026-07-01 7:00:00 -0500", "2026-07-01 12:00 utc",
         "2026-07-01T120000Z", "20260701T120000Z", "2026-07-01T12:00:00,000999999Z", "12:00Z", "3h ago",
         "2h60m ago", "2.5 hours 30 min ago", "1782907200", "@1782907200.0009", "1782907200000",
+        "10800000ms ago", "Wed Jul  1 12:00:00 UTC 2026", "Wed Jul  1 02:00:00 PM CEST 2026",
+        "Wed 01 Jul 2026 14:00:00 CEST", "Wed, 01 Jul 2026 14:00:00 +0200", "Wed Jul 1 09:00:00 -03 2026",
+        "2:00pm", "2 PM", "Today at 14:00", "14:00 today", "July 1, 2026, 2pm", "2pm Jul 1", "1 Jul 12:00Z",
+        "2026-07-01T02:00-10:00", "2026-07-01 02:00:00-10:00", "02:00-1000", "2026-07-01 07:00-05:00",
     ],
 )  # fmt: skip
 def test_forms(text):
@@ -60,11 +65,55 @@ def test_every_millisecond_round_trips():
     [
         "", "10m", "5us ago", "1 month ago", "1M ago", "1430", "20260701", "2026-02-30T10:00Z", "25:00Z",
         "12:00 CST", "12:00+25", "07/01/2026 12:00Z", "0001-01-01T00:00+05", "9999-12-31T23:59-05",
+        "14:30 UTC+2", "14:30 UTC +02", "14:30 15:30", "14:30 - 15:30", "2.30pm", "13:30pm", "Mon 14:30",
+        "1 Jul 26 12:00Z", "Jul 2026 12:00Z", "Jul 32 12:00Z", "2026-13-01 12:00Z", "03/04/2026", ",",
+        "1 Jul 2026 12:00 CET", "2026-03-29 02:30 CEST", "2026-07-01T14:30-15:00", "yesterday 1 Jul 2pm",
     ],
 )  # fmt: skip
 def test_invalid_times(text):
     with pytest.raises(UsageError, match="not a valid time"):
         parse(text)
+
+
+@pytest.mark.parametrize("day", ["", "yesterday ", "2026-07-01 "])
+@pytest.mark.parametrize("text", ["09:30-10:00", "9:30-10", "14:30-15:00", "23:30-00:30", "2:30pm-04:00"])
+def test_a_range_is_not_an_offset(day, text):
+    with pytest.raises(UsageError, match="looks like a range"):
+        parse(day + text)
+
+
+@pytest.mark.parametrize(
+    "stamp", ["01 Jul 2026 12:00:00.250", "2026-07-01T14:00:00.250+02:00", "1782907200250"]
+)
+def test_every_log_timestamp_format(stamp):
+    assert parse(stamp, "UTC") == NOON + 250
+
+
+def test_yesterday_is_the_local_one():
+    after_midnight_ms = NOON + 11 * HOUR
+    assert parse("yesterday 14:00", now_ms=after_midnight_ms) == NOON
+    assert parse("yesterday 12:00 UTC") == NOON - 24 * HOUR
+    with pytest.raises(UsageError, match="ambiguous"):
+        parse("yesterday 12:00 UTC", now_ms=after_midnight_ms)
+
+
+def test_the_name_of_the_zone_decides_a_repeated_hour():
+    assert parse("Sun Oct 25 02:30:00 CET 2026") - parse("Sun Oct 25 02:30:00 CEST 2026") == HOUR
+
+
+def test_a_missing_year_comes_from_the_archive():
+    assert parse("Jul 1 12:00Z", now_ms=NOW + 200 * 24 * HOUR) == NOON
+
+
+def test_a_wrong_weekday_is_refused():
+    with pytest.raises(UsageError, match="2026-07-01 is a Wednesday"):
+        parse("Mon Jul 1 12:00:00 UTC 2026")
+
+
+def test_the_understood_time_is_shown_unless_it_was_typed():
+    line = understood("--at", "2pm", NOW, INDEX, ZoneInfo("Europe/Berlin"))
+    assert line == "--at '2pm' is 2026-07-01T12:00:00.000Z (Wed 14:00:00 CEST, 3 h ago)"
+    assert understood("--at", format_time(NOON), NOW, INDEX) == ""
 
 
 def test_a_machine_on_utc_needs_no_zone():
@@ -76,6 +125,8 @@ def test_a_machine_on_utc_needs_no_zone():
     ("text", "reason", "expected"),
     [
         ("2026-07-01 12:00", "no time zone", ["2026-07-01T12:00:00+02:00", "2026-07-01T12:00:00Z"]),
+        ("01 Jul 2026 12:00:00.000", "no time zone", ["2026-07-01T12:00:00+02:00", "2026-07-01T12:00:00Z"]),
+        ("25 Oct 2026 2:30am", "clocks changed", ["2026-10-25T02:30:00+02:00", "2026-10-25T02:30:00+01:00"]),
         ("12:00Z", "no date", ["2026-07-01T12:00:00Z", "2026-07-02T12:00:00Z"]),
         ("2026-07-01", "no time of day", ["2026-07-01T00:00:00Z", "2026-07-01T23:59:59Z"]),
         (
