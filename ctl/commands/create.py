@@ -24,6 +24,7 @@ from ctl.commands.common import (
     run,
     yes_option,
 )
+from ctl.commands.durations import Duration
 from ctl.errors import StoppedByUserError, UsageError
 from ctl.execute.create import (
     EXISTS,
@@ -40,7 +41,7 @@ from ctl.execute.create import (
 from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
-from ctl.execute.local.node_conf import ZONE, Directive, parse_options
+from ctl.execute.local.node_conf import ZONE, Directive, parse_options, with_password
 from ctl.execute.local.start import start_nodes
 from ctl.execute.missed_rotation import require_rotated
 from ctl.execute.only_copy import own_libraries
@@ -134,8 +135,8 @@ def _witness(text: str | Address) -> str | Address:
 )
 @click.option(
     "--timeout",
-    type=click.FloatRange(0.1),
-    help=f"Seconds for the whole command.  [default: until there is no progress for {STALL_S:g} s]",
+    type=Duration(0.1),
+    help=f"Time for the whole command.  [default: until there is no progress for {STALL_S:g} s]",
 )
 @click.option("--if-missing", is_flag=True, help="Do nothing if this cluster already exists.")
 @credentials_options
@@ -161,6 +162,8 @@ def command(
 
     Without ADDRESSES, starts nodes on this machine in the background, in their own directory. Directives for
     them may also follow after --, for example: ctl cluster create -- --cluster-node-timeout 2000
+
+    The new nodes require the password in --password or SHOAL_PASSWORD, and ctl remembers it.
 
     With ADDRESSES (host:port ...), joins running, empty nodes, after a confirmation.
 
@@ -237,11 +240,15 @@ def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
                 lambda: start_nodes(there, waiting, on_event, timeout_s=timeout_s, check=require_rotated)
             )
             on_event(Note(EXISTS))
+            if spec.credentials.password not in (None, there.credentials.password):
+                how = "rotate-password" if there.credentials.password else "set-config --stdin requirepass"
+                on_event(Note(f"The given password was not set; use `ctl cluster {how}`."))
     created.show_local(
         snapshot,
         cluster.directory,
         notes,
         has_tls=cluster.credentials.tls is not None,
+        has_password=bool(cluster.credentials.password) and cluster.credentials.user in (None, "default"),
         named=named,
         as_json=opts.as_json,
     )
@@ -263,7 +270,7 @@ def _local_spec(
     directives: list[str],
     credentials: Credentials,
 ) -> LocalSpec:
-    parsed = parse_options(node_option, directives)
+    parsed = with_password(parse_options(node_option, directives), credentials)
     check_host(host, parsed)
     if zones and ZONE in dict(parsed):
         raise UsageError(f"--zones and the directive {ZONE} are mutually exclusive", "Give only one of them.")
@@ -299,7 +306,7 @@ def check_host(host: str, directives: Sequence[Directive]) -> None:
     if not local_host and not {"requirepass", "protected-mode"} & {name for name, _ in directives}:
         raise UsageError(
             f"nodes on {host} without a password would be in protected mode and refuse all clients",
-            "Add --node-option requirepass=SECRET, or protected-mode=no to run without a password.",
+            "Add --password SECRET, or --node-option protected-mode=no to run without one.",
         )
 
 

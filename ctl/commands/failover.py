@@ -19,6 +19,7 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.commands.durations import Duration
 from ctl.commands.successors import replica_comparison
 from ctl.errors import CtlError, UsageError
 from ctl.execute.failover import FailoverReport, run_failover
@@ -59,9 +60,7 @@ from ctl.snapshot import ClusterSnapshot, Member
     "--force", is_flag=True, help="Elect without the primary; writes that it has not sent are lost."
 )
 @click.option("--takeover", is_flag=True, help="Promote without a vote, if the majority is lost.")
-@click.option(
-    "--timeout", default=30.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
-)
+@click.option("--timeout", default="30s", type=Duration(0.1), show_default=True, help="How long to wait.")
 @target_options
 @yes_option
 @json_option

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import shlex
 import socket
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -21,7 +20,7 @@ from ctl.execute.local import ports
 from ctl.execute.local.adopt import without_data
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.limits import read_limits
-from ctl.execute.local.node_conf import Directive
+from ctl.execute.local.node_conf import Directive, unquoted
 from ctl.execute.local.proxy_port import proxy_ports, proxy_ports_of, require_for_new, wait_listening
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import servers_of
@@ -172,13 +171,25 @@ def require_unused_directory(directory: Path) -> None:
 
 
 def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Credentials:
-    """Uses the nodes' `requirepass` as ctl's password, unless one was given. Raises UsageError."""
-    password = dict(directives).get("requirepass", "")
-    try:
-        words = shlex.split(password)
-    except ValueError:
-        raise UsageError(f"requirepass {password}: unbalanced quotes") from None
-    return replace(given, password=words[0]) if words and not given.password else given
+    """ctl's login on new nodes: `given`, or else their `requirepass`. Raises UsageError if it cannot work."""
+    values = dict(directives)
+    required = unquoted(values.get("requirepass", ""))
+    if not given.password and required:
+        return replace(given, password=required)
+    if given.password is None or values.keys() & {"user", "aclfile", "include"}:
+        return given
+    if not given.password:
+        raise UsageError("--password is empty", "Give a password, or leave the option out.")
+    if given.user not in (None, "default"):
+        raise UsageError(
+            f"new nodes have no user {given.user}",
+            "Leave out --user and SHOAL_USER, or define the user with --node-option aclfile=FILE.",
+        )
+    if given.password != required:
+        raise UsageError(
+            "the directive requirepass differs from --password or SHOAL_PASSWORD", "Give only one of them."
+        )
+    return given
 
 
 async def _start_and_join(

@@ -43,6 +43,7 @@ def show_local(
     notes: Sequence[str],
     *,
     has_tls: bool,
+    has_password: bool,
     named: bool,
     as_json: bool,
 ) -> None:
@@ -57,11 +58,14 @@ def show_local(
     address = snapshot.primaries[0].address
     assert address is not None, "a local node has an address"
     direct = f"{'rediss' if has_tls else 'redis'}://{address}, with a cluster client"
+    url = next(iter(proxy_urls(snapshot)), direct)
+    if has_password:
+        url = url.replace("://", "://default:PASSWORD@")
     where = f" --dir {shlex.quote(str(directory))}" if named else ""
     stdout().print(
         f"\nFiles and logs: {directory}\n"
         f"Connect:        ctl shell{where}\n"
-        f"Applications:   {next(iter(proxy_urls(snapshot)), direct)}\n"
+        f"Applications:   {url}\n"
         f"Remove:         ctl cluster destroy{where}",
         soft_wrap=True,
     )

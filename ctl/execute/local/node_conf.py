@@ -103,6 +103,13 @@ def _from_arguments(arguments: Sequence[str]) -> list[Directive]:
     return directives
 
 
+def with_password(directives: Sequence[Directive], given: Credentials) -> list[Directive]:
+    """Makes new nodes require the default user's password, unless a directive sets one."""
+    if not given.password or given.user not in (None, "default") or "requirepass" in dict(directives):
+        return [*directives]
+    return [("requirepass", quoted(given.password)), *directives]
+
+
 def shifted(directives: Iterable[Directive], by: int) -> list[Directive]:
     """The directives for a node whose port is higher by `by`: its other ports are shifted as well."""
     return [
@@ -283,7 +290,7 @@ def _inside(path: Path) -> str:
 
 def quoted(text: str) -> str:
     """Returns `text` quoted as one argument for redis.conf."""
-    escaped = text.replace("\\", "\\\\").replace('"', '\\"')
+    escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\r", "\\r")
     return f'"{escaped}"'
 
 

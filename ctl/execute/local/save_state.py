@@ -147,7 +147,7 @@ async def _keeping(
 ) -> AsyncIterator[None]:
     home, is_conf = cluster.node_directory(node), file == cluster.conf_path(node)
     uses = await _uses(fleet, cluster, node, file)
-    before, modified_s = read_text(file), file.stat().st_mtime
+    before, modified_s, mode = read_text(file), file.stat().st_mtime, file.stat().st_mode
     recorded = read_baseline(home, file)
     baseline = recorded or Baseline({}, 0, uses.started_s)
     edits, unsure = baseline.edits(before) - {*overridden}, set[str]()
@@ -165,6 +165,8 @@ async def _keeping(
         lines = lines_by_name(before)
         unsure = {name for name in edits if _may_be_outdated(name, lines.get(name, []), is_conf=is_conf)}
     yield
+    with suppress(OSError):  # another user may own it
+        file.chmod(mode)  # Redis makes it readable for all, although it may hold a password
     if is_conf and (included := loaded_directives(file, overridden)):
         override_included(file, await readable_settings(fleet, cluster.address(node), *included))
     rewritten = read_text(file)

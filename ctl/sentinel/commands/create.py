@@ -15,9 +15,10 @@ from ctl.commands.create import (
     durable_option,
     with_durable,
 )
+from ctl.commands.durations import Duration
 from ctl.errors import UsageError
 from ctl.execute.local.cluster import server_command
-from ctl.execute.local.node_conf import Directive, parse_options, quoted
+from ctl.execute.local.node_conf import parse_options, with_password
 from ctl.render.formatting import plural
 from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import directory_option
@@ -48,10 +49,10 @@ from ctl.sentinel.render import show_created
 )
 @click.option(
     "--down-after",
-    default=5000,
-    type=click.IntRange(100),
+    default="5000ms",
+    type=Duration(100, unit="ms", whole=True),
     show_default=True,
-    help="Milliseconds without an answer until a server is considered down.",
+    help="Time without an answer until a server is considered down.",
 )
 @directory_option
 @click.option("--server", help="Run another server: redis-server, valkey-server.")
@@ -62,10 +63,10 @@ from ctl.sentinel.render import show_created
 )
 @click.option(
     "--timeout",
-    default=60.0,
-    type=click.FloatRange(0.1),
+    default="60s",
+    type=Duration(0.1),
     show_default=True,
-    help="Seconds for the whole command.",
+    help="Time for the whole command.",
 )
 @credentials_options
 @json_option
@@ -99,9 +100,8 @@ def command(
     With --password, servers and sentinels require it.
     """
     _check_options(name, sentinels, quorum, user)
-    directives: list[Directive] = parse_options(node_option, ctx.meta.get(DIRECTIVES, []))
-    if password and "requirepass" not in dict(directives):
-        directives.append(("requirepass", quoted(password)))
+    given = credentials(None, password)
+    directives = with_password(parse_options(node_option, ctx.meta.get(DIRECTIVES, [])), given)
     check_host(host, directives)
     if durable:
         directives = with_durable(directives, replicas, server)
@@ -118,7 +118,7 @@ def command(
         failover_timeout_ms=max(60_000, 2 * down_after),
         server=server_command(server),
         directives=tuple(directives),
-        credentials=credentials(None, password),
+        credentials=given,
     )
     with progress_with_notes(quiet=as_json) as (on_event, notes):
         cluster, snapshot = run(lambda: create_watched(spec, on_event, timeout_s=timeout))

@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from ctl.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.commands.durations import Duration
 from ctl.commands.successors import replica_comparison
 from ctl.errors import EXIT_FAILED, CtlError
 from ctl.execute.gather import require_own_addresses
@@ -32,9 +33,7 @@ PROMOTABLE_SILENCE_MS = 5000
 
 
 @click.command("failover", cls=Verb, example="ctl sentinel failover --addr 10.0.0.1:26379")
-@click.option(
-    "--timeout", default=60.0, type=click.FloatRange(0.1), show_default=True, help="Seconds to wait."
-)
+@click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help="How long to wait.")
 @watch_options
 @yes_option
 @json_option

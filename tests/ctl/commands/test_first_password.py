@@ -151,3 +151,47 @@ def test_a_change_that_dies_between_two_passwords_can_be_ended(
         with Redis(port=each, password=wanted, decode_responses=True) as client:
             assert [*client.config_get("requirepass", "masterauth").values()] == [wanted, wanted]
     assert "nothing is unfinished" in ctl("resume")
+
+
+@pytest.mark.parametrize("server", SERVERS[:2])
+def test_create_sets_the_password(ctl: Any, free_run: Callable[[int], int], server: str) -> None:
+    port, password = free_run(4), 'a "sesame"\\ é\nport 1'
+    shape = ("--nodes", "2", "--base-port", str(port + 1))
+    if server == "shoal":
+        said, first = ctl("create", *shape, "--proxy-port", str(port), "--password", password), port
+    else:
+        login = {"SHOAL_USER": "default", "SHOAL_PASSWORD": password}
+        said, first = ctl("create", *shape, "--server", program(server), **login), port + 1
+    assert f"redis://default:PASSWORD@127.0.0.1:{first}" in said
+    assert_replica_reconnects(port + 1, password)
+    said += ctl("add-node", "--replica", "--yes") + ctl("stop") + ctl("start")
+    assert not refused_logins(ctl)
+    for each in {first, *(node.port for node in ctl.cluster.nodes)}:
+        assert "NOAUTH" in ctl("status", "--addr", f"127.0.0.1:{each}", status=3)
+        with Redis("127.0.0.1", each, password=password) as client:
+            assert client.ping()
+    assert "sesame" not in said
+    files = [ctl.directory / "cluster.json", *ctl.directory.glob("*/node.conf")]
+    assert {file.stat().st_mode & 0o777 for file in files} == {0o600}
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        ("--password=", "--password is empty"),
+        ("--password one --node-option requirepass=two", "requirepass differs from --password"),
+        ("--password one --node-option requirepass=", "requirepass differs from --password"),
+        ("--password one --user admin", "user"),
+    ],
+)
+def test_create_refuses_a_login_that_cannot_work(ctl: Any, watched: Any, options: str, error: str) -> None:
+    for each in (ctl, watched):
+        assert error in each("create", *options.split(), status=2)
+        assert not list(each.directory.glob("*"))
+
+
+def test_create_says_that_an_existing_cluster_gets_no_password(ctl: Any, create: Callable[..., int]) -> None:
+    create(1, 0)
+    said = ctl("create", "--if-missing", "--nodes", "1", "--replicas", "0", "--password", "late")
+    assert "password was not set" in said
+    assert "PASSWORD@" not in said
