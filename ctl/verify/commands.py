@@ -55,6 +55,8 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
     The source is a server, any node of another cluster, an RDB file, an append-only file or a backup. Keys,
     values, TTLs, consumer groups, functions and search indexes are compared, while clients may keep writing.
     The exit status is 1 unless everything was found equal.
+
+    Without a source, each replica is compared with its primary, and --db N means N:N.
     """
     if source is None:  # a replica has each database under its primary's number
         options["db"] = [db if ":" in db or not db.isdecimal() else f"{db}:{db}" for db in options["db"]]
@@ -85,6 +87,13 @@ def command(source: str | None, as_json: bool, **options: Any) -> None:
 
     with transfer_progress(quiet=as_json) as on_progress:
         report = run(lambda: verify(on_progress), ends=ENDS)
+    if report.differences:
+        report.notes += [
+            f"The source's database {db} was compared with the cluster's 0. To compare it with the cluster's "
+            f"{db}, as after `restore --db {db}`, give --db {db}:{db}."
+            for db in options["db"]
+            if db.isdecimal() and int(db)
+        ]
     report.unread += report.evicted
     say(json_output.text(report_document(report)) if as_json else "\n".join(report_lines(report)))
     if report.undecided and not as_json:

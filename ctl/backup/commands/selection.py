@@ -18,7 +18,10 @@ def selection_options(*, keeps_number: bool = False) -> Callable[[Decorated], De
     repeatable, default = partial(click.option, multiple=True), "N" if keeps_number else "0"
     match = repeatable("--match", metavar="PATTERN", help="Only keys that match. Repeatable.")
     exclude = repeatable("--exclude", metavar="PATTERN", help="No keys that match. Repeatable.")
-    text = f"Only the source's database N, as the cluster's M (default {default}). Repeatable."
+    text = (
+        "Only the source's database N, as the cluster's M. N:M means the same in restore, import and verify; "
+        f"here, N alone means N:{default}. Repeatable."
+    )
     db = repeatable("--db", metavar="N[:M]", help=text)
     return lambda function: match(exclude(db(function)))
 

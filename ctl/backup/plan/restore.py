@@ -26,7 +26,7 @@ from ctl.text import slots_named, span
 
 Existing = Literal["refuse", "replace", "skip"]
 CONFLICTS_KEPT = 1000
-CHOOSE_DATABASE = "Choose one with --db N. The others are left out."
+CHOOSE_DATABASE = "Choose one with --db N:0. The others are left out."
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,7 +247,7 @@ def check_databases(filled: frozenset[int], databases: DatabaseMap) -> None:
     if others and not databases.selection.databases:
         raise PlanError(
             f"there are keys in database {others[0]}, {databases.limit}",
-            "Choose one with --db N:0. The others are left out.",
+            CHOOSE_DATABASE,
         )
 
 

@@ -75,8 +75,7 @@ def parse_databases(texts: Iterable[str], *, keeps_number: bool = False) -> tupl
         if len(numbers) != 2 or not all(each.isdecimal() and len(each) < 10 for each in numbers):
             raise UsageError(
                 f"--db {quoted(text)} is not a database number",
-                f"--db 3 takes the source's database 3 as the cluster's {3 if keeps_number else 0}, "
-                "and --db 3:1 as the cluster's 1.",
+                "--db 3:3 takes the source's database 3 as the cluster's 3, and --db 3:0 as its 0.",
             )
         source, target = map(int, numbers)
         if pairs.setdefault(source, target) != target:

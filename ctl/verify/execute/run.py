@@ -161,8 +161,9 @@ async def verify_replicas(
     report = VerifyReport()
     async with Fleet(job.credentials) as fleet:
         snapshot = await gather(fleet, job.seeds)
-        if snapshot.unreachable:
-            raise some_are_silent(snapshot.unreachable)
+        members = {member.address for member in snapshot.members}  # a seed may have left the cluster
+        if silent := {address: why for address, why in snapshot.unreachable.items() if address in members}:
+            raise some_are_silent(silent)
         if not snapshot.replicas:
             raise CtlError("the cluster has no replicas to compare", "Name a source to compare it with.")
         _require_stable(opened(snapshot))

@@ -254,6 +254,20 @@ def test_filters_and_mapped_databases(verify: Verify, source: Node, cluster: Clu
     assert found(verify, source.address, "--db", "0:99") == {"zero": "missing"}
 
 
+def test_a_bare_database_points_to_the_pair(verify: Verify, source: Node, cluster: Cluster) -> None:
+    for port in (source.port, cluster.proxy_port):
+        send(port, "SELECT 3; SET a 1")
+    assert "give --db 3:3" in verify(source.address, "--db", "3", status=1)
+    assert verify(source.address, "--db", "3:3") == "1 key compared: equal\n"
+
+
+def test_a_seed_that_is_no_member_may_be_down(
+    ctl: Any, cluster: Cluster, free_port: Callable[[], int]
+) -> None:
+    seeds = f"127.0.0.1:{free_port()},{cluster.nodes[0].address}"
+    assert "compared: equal" in ctl("verify", "--addr", seeds)
+
+
 def test_ttl_tolerance(verify: Verify, source: Node, cluster: Cluster) -> None:
     send(source.port, ";".join(f"SET {key} 1 PXAT {FAR_MS}" for key in "abc"))
     send(cluster.proxy_port, f"SET a 1 PXAT {FAR_MS + 1000}; SET b 1 PXAT {FAR_MS - 1001}; SET c 1")
