@@ -22,6 +22,7 @@ def command(node: str | None, duration: float | None, **options: Any) -> None:
 
     Sends SIGSTOP and later SIGCONT to NODE, by default the first primary with a replica, for longer than the
     node timeout, as when a machine swaps or a virtual one is migrated. The node still believes it is a
-    primary when it wakes up. Writes that it acknowledges before it learns of the failover are lost.
+    primary when it wakes up. In a cluster, a Shoal node asks a majority before it serves again. Other
+    servers may acknowledge writes that are then lost.
     """
     drill("pause", options, nodes=[node] if node else [], duration_s=duration)
