@@ -14,7 +14,23 @@ from functools import lru_cache
 
 from node.registry.syntax import Argument, parse
 
-_LINES = """\
+_QUERY_OPTIONS = """[VERBATIM] [NOSTOPWORDS] [INKEYS keys=(count:i name...)]
+    [INFIELDS fields=(count:i field...)] [SLOP slop:i] [INORDER] [LANGUAGE language] [SCORER scorer]
+    [total=<WITHCOUNT | WITHOUTCOUNT>]"""
+_REQUEST_OPTIONS = """[PARAMS params=(nargs:i pairs=(name value)...)] [TIMEOUT milliseconds:i]
+    [shards=<ALLSHARDS | SOMESHARDS>] [DIALECT dialect:i]"""
+_PIPELINE = """[LOAD load=<all=* | some=(nargs:i fields=(field [AS name])...)>]
+    [GROUPBY groups=(nargs:i [property...] [REDUCE reducer=(function nargs:i [arg...] [AS name]),...]),...]
+    [SORTBY sort=(nargs:i properties=(property [order=<ASC | DESC>])... [MAX max:i])]
+    [APPLY apply=(expression [AS name]),...] [FILTER expression,...] [LIMIT limit=(offset:i count:i)]"""
+_FIELDS = """fields=(field [AS name] kind=<text=(TEXT [WEIGHT weight:d] [NOSTEM] [PHONETIC matcher])
+    | tag=(TAG [SEPARATOR separator] [CASESENSITIVE]) | NUMERIC | GEO
+    | shape=(GEOSHAPE [system=<FLAT | SPHERICAL>]) | VECTOR vector=(algorithm=<FLAT | HNSW> nargs:i
+    TYPE type DIM dimensions:i DISTANCE_METRIC metric=<L2 | IP | COSINE> [M links:i]
+    [EF_CONSTRUCTION build-effort:i] [EF_RUNTIME effort:i] [EPSILON epsilon:d])>
+    [WITHSUFFIXTRIE] [INDEXEMPTY] [INDEXMISSING] [sortable=(SORTABLE [UNF])] [NOINDEX])..."""
+
+_LINES = f"""\
 ACL|CAT [category]
 ACL|DELUSER username...
 ACL|DRYRUN username command [arg...]
@@ -186,18 +202,18 @@ FCALL function numkeys:i [key:k...] [arg...]
 FCALL_RO function numkeys:i [key:k...] [arg...]
 FLUSHALL [flush-type=<ASYNC | SYNC>]
 FLUSHDB [flush-type=<ASYNC | SYNC>]
-FT.AGGREGATE index query [argument...]
+FT.AGGREGATE index query {_PIPELINE} [ADDSCORES]
+    [cursor=(WITHCURSOR [COUNT count:i] [MAXIDLE milliseconds:i])] {_QUERY_OPTIONS} {_REQUEST_OPTIONS}
 FT.ALIASADD alias index
 FT.ALIASDEL alias
 FT.ALIASLIST index
 FT.ALIASUPDATE alias index
-FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD field option...
+FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD {_FIELDS}
 FT.CONFIG action=<GET option | set=(SET option value)>
 FT.CREATE index [type=(ON type=<HASH | JSON>)] [prefixes=(PREFIX count:i prefix...)] [FILTER filter]
     [LANGUAGE language] [LANGUAGE_FIELD language-field] [SCORE score:d] [SCORE_FIELD score-field]
     [PAYLOAD_FIELD payload-field] [MAXTEXTFIELDS] [TEMPORARY seconds:i] [NOOFFSETS] [NOHL] [NOFIELDS]
-    [NOFREQS] [stopwords=(STOPWORDS count:i [word...])] [SKIPINITIALSCAN] SCHEMA
-    fields=(field [AS name] kind=<TEXT | TAG | NUMERIC | GEO | GEOSHAPE | VECTOR> [option...])...
+    [NOFREQS] [stopwords=(STOPWORDS count:i [word...])] [SKIPINITIALSCAN] SCHEMA {_FIELDS}
 FT.CURSOR action=<READ | DEL> index cursor-id:i [COUNT count:i] [MAXIDLE milliseconds:i]
 FT.DICTADD dictionary word...
 FT.DICTDEL dictionary word...
@@ -206,10 +222,21 @@ FT.DROP index [KEEPDOCS]
 FT.DROPINDEX index [DD]
 FT.EXPLAIN index query [DIALECT dialect:i]
 FT.EXPLAINCLI index query [DIALECT dialect:i]
-FT.HYBRID index [count:i] SEARCH query VSIM field vector [argument...]
+FT.HYBRID index [count:i] SEARCH query [SCORER text-scorer/scorer] [YIELD_SCORE_AS text-score/name]
+    VSIM field vector [method=<KNN knn=(nargs:i [K k:i] [EF_RUNTIME effort:i])
+    | RANGE range=(nargs:i RADIUS radius:d [EPSILON epsilon:d])>] [FILTER filter]
+    [YIELD_SCORE_AS vector-score/name] [COMBINE combine=(fusion=<RRF rrf=(nargs:i [CONSTANT constant:d])
+    | LINEAR linear=(nargs:i [ALPHA alpha:d] [BETA beta:d])> [WINDOW window:i] [YIELD_SCORE_AS name])]
+    [NOSORT] {_PIPELINE} {_REQUEST_OPTIONS}
 FT.INFO index [shards=<ALLSHARDS | SOMESHARDS>]
-FT.PROFILE index kind=<SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query
-FT.SEARCH index query [argument...]
+FT.PROFILE index kind=<SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query [option...]
+FT.SEARCH index query [NOCONTENT] [RETURN return=(nargs:i fields=(field [AS name])...)]
+    [SORTBY sort=(field [order=<ASC | DESC>])] [LIMIT limit=(offset:i count:i)]
+    [scores=(WITHSCORES [EXPLAINSCORE])] [WITHPAYLOADS] [WITHSORTKEYS] [FILTER range=(field min max),...]
+    [GEOFILTER circle=(field longitude:d latitude:d radius:d unit=<M | KM | MI | FT>),...]
+    [summarize=(SUMMARIZE [FIELDS fields=(count:i field...)] [FRAGS fragments:i] [LEN length:i]
+    [SEPARATOR separator])] [highlight=(HIGHLIGHT [FIELDS fields=(count:i field...)]
+    [TAGS tags=(open close)])] {_QUERY_OPTIONS} {_REQUEST_OPTIONS}
 FT.SPELLCHECK index query [DISTANCE distance:i] [terms=(TERMS use=<INCLUDE | EXCLUDE> dictionary)]
     [DIALECT dialect:i]
 FT.SUGADD key:k string score:d [INCR] [PAYLOAD payload]

@@ -7,10 +7,9 @@ from itertools import islice
 
 from node.registry.spec import DECLARED
 from node.registry.syntax import Argument
-from node.registry.syntaxes import arguments_of
 from random_commands import Generator, shrink
 from random_commands.server_commands import NOT_SENT
-from random_commands.table import commands
+from random_commands.table import commands, outline_of
 
 
 def tokens(arguments: Sequence[Argument]) -> Iterator[bytes]:
@@ -29,7 +28,7 @@ def test_every_command_is_generated_or_excluded_with_a_reason() -> None:
 def test_every_option_is_generated() -> None:
     generator = Generator(0)
     for title in commands(False):
-        missing = set(tokens(arguments_of(title)))
+        missing = set(tokens(outline_of(title)))
         for _ in range(5000):
             if not missing:
                 break

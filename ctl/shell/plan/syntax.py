@@ -14,6 +14,8 @@ from typing import Any
 from ctl.shell.plan.table import fields_of
 
 READINGS_MAX = 16
+REPEATED_LENGTH_MAX = 60
+"""A longer term is not spelled out a second time."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -33,9 +35,9 @@ class Term:
 
     def __str__(self) -> str:
         text = self.word or ("|" if self.is_choice else " ").join(map(str, self.parts))
-        if self.is_optional:
-            return f"[{text} ...]" if self.repeats else f"[{text}]"
-        return text
+        if self.repeats:
+            return f"[{text} ...]" if len(text) <= REPEATED_LENGTH_MAX else "[...]"
+        return f"[{text}]" if self.is_optional else text
 
 
 Terms = tuple[Term, ...]

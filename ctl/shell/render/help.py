@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from difflib import get_close_matches
-from textwrap import fill
+from textwrap import TextWrapper, fill
 
 from ctl.errors import CtlError
 from ctl.shell.plan.syntax import LOCAL_COMMANDS, CommandDoc, Manual
 
+WIDTH = 80
 KEYS = "Tab completes, Ctrl-R searches the history, and Ctrl-C interrupts a command."
 
 
@@ -33,7 +34,11 @@ def help_text(manual: Manual, topic: str) -> str:
 
 def _described(doc: CommandDoc) -> str:
     facts = {"Group": doc.group, "Since": doc.since, "Complexity": doc.complexity}
-    return "\n  ".join([doc.usage, doc.summary, *(f"{name}: {fact}" for name, fact in facts.items() if fact)])
+    usage = doc.usage
+    if len(usage) > 2 * WIDTH:
+        wrapper = TextWrapper(WIDTH, " " * 4, " " * 8, break_long_words=False, break_on_hyphens=False)
+        usage = "\n".join([doc.name, *(wrapper.fill(str(term)) for term in doc.terms)])
+    return "\n  ".join([usage, doc.summary, *(f"{name}: {fact}" for name, fact in facts.items() if fact)])
 
 
 def _columns(rows: Sequence[tuple[str, str]]) -> str:

@@ -69,7 +69,6 @@ def writing_of_document(values: Values) -> list[bytes]:
 
 
 def repair_definition(values: Values, request: list[bytes]) -> None:
-    """The table does not describe the options of fields."""
     upper = [argument.upper() for argument in request]
     del request[upper.index(b"SCHEMA") + 1 :]
     for name, kinds in _FIELDS.items():

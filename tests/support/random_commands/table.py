@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from node.commands import load_all
 from node.registry.spec import BLOCKING, DECLARED, CommandSpec
-from node.registry.syntax import Argument
+from node.registry.syntax import Argument, parse
 from node.registry.syntaxes import arguments_of
 from random_commands.grammar import Writer, compile_arguments
 from random_commands.server_commands import NOT_SENT
@@ -68,6 +68,27 @@ NOT_IN_REDIS = {
 }
 """Data commands that Redis 8.8 lacks, or their arguments that it lacks."""
 
+_OUTLINES = {
+    "ft.aggregate": (2, "[argument...]"),
+    "ft.alter": (-1, "ADD field option..."),
+    "ft.create": (
+        -1,
+        "SCHEMA fields=(field [AS name] "
+        "kind=<TEXT | TAG | NUMERIC | GEO | GEOSHAPE | VECTOR> [option...])...",
+    ),
+    "ft.hybrid": (3, "VSIM field vector [argument...]"),
+    "ft.profile": (-1, ""),
+    "ft.search": (2, "[argument...]"),
+}
+"""Where options must agree with each other and with an index, so that `indexes` writes them: the position
+from which the table's arguments are replaced, and by what."""
+
+
+def outline_of(title: str) -> tuple[Argument, ...]:
+    """The arguments that are generated from their syntax."""
+    end, rest = _OUTLINES.get(title, (None, ""))
+    return arguments_of(title)[:end] + parse(rest)
+
 
 class Command(NamedTuple):
     """`group` is a family, GENERIC for other commands on data, or SERVER."""
@@ -111,7 +132,7 @@ def commands(for_redis: bool) -> dict[str, Command]:
             continue
         if for_redis and _is_of_module(title):
             continue
-        arguments = list(_without(arguments_of(title), left_out or ()))
+        arguments = list(_without(outline_of(title), left_out or ()))
         writer = compile_arguments(arguments, partial(source_of, title), has_counts=title == "ft.create")
         group = _group(title, spec)
         found[title] = Command(title, spec.name.split(b"|"), group, bool(spec.flags & BLOCKING), writer)
