@@ -6,6 +6,7 @@ from itertools import chain, islice
 
 import pytest
 
+from ctl.shell.plan.table import fields_of
 from node.base.quoting import quote
 from random_commands import Generator
 from random_commands.table import FAMILIES
@@ -16,6 +17,8 @@ LEFT_OUT = re.compile(rb"EVAL|FCALL|MULTI|WATCH|SELECT|SWAPDB|MOVE|COPY|SORT|CON
 """A cluster may refuse these in part, or they would outlast the test."""
 UNEQUAL = re.compile(rb"RAND|TTL|TIME|SCAN|INFO|HELLO|DUMP|MEMORY|OBJECT|HYBRID|PROFILE").search
 """Their replies depend on chance, a clock or the server."""
+UNORDERED = (b"KEYS", b"HKEYS", b"HVALS")
+"""Each process orders a large hash in its own way."""
 
 
 @pytest.mark.parametrize("family", ["string", "timeseries", "search"])
@@ -32,7 +35,9 @@ def test_random_commands(shell, shoal_cluster, shoal_node, family):
     assert len(accepted) > 300
     expected = run(shoal_node.url, [request for request, _ in accepted])
     for (request, ours), (_, theirs) in zip(accepted, expected, strict=True):
-        if request[0] == b"KEYS":
+        if request[0] in UNORDERED and isinstance(ours, list):
             assert sorted(ours) == sorted(theirs), request
+        elif request[0] == b"HGETALL" and isinstance(ours, list):
+            assert (fields_of(ours), len(ours)) == (fields_of(theirs), len(theirs)), request
         elif not UNEQUAL(request[0]):
             assert ours == theirs, request
