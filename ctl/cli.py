@@ -344,6 +344,8 @@ class RootGroup(click.Group):
 
     def _reject_host_option(self, argv: Sequence[str]) -> None:
         """redis-cli's `-h HOST` would print the help and exit with 0, as if the command had run."""
+        if argv and argv[0] == "shell":  # it takes the option
+            return
         verbs = {*self.commands, *CLUSTER_VERBS, *SENTINEL_VERBS, *DRILL_VERBS}
         for at, (option, value) in enumerate(pairwise(takewhile("--".__ne__, argv))):
             asks_about_verb = verbs.issuperset(argv[at + 1 :])

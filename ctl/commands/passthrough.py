@@ -27,6 +27,9 @@ class PassthroughVerb(Verb):
     resembles an option is refused, since the command might otherwise run on the wrong cluster.
     """
 
+    leading_only: tuple[str, ...] = ("-h",)  # for redis-cli, -h is the host
+    """These are options only before the first argument."""
+
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         known = {
             name: parameter
@@ -41,7 +44,7 @@ class PassthroughVerb(Verb):
             name, equals, _ = argument.partition("=")
             if argument == "--":
                 passed += rest
-            elif name in known and not (passed and name == "-h"):  # for redis-cli, -h is the host
+            elif name in known and not (passed and name in self.leading_only):
                 options.append(argument)
                 if not known[name].is_flag and not equals:
                     value = next(rest, None)
@@ -51,7 +54,8 @@ class PassthroughVerb(Verb):
             elif argument.startswith("-") and not passed:
                 options.append(argument)  # click reports the unknown option
             elif not ctx.resilient_parsing and (
-                (meant := meant_options(name, self)) or _is_foreign_option(name)
+                (meant := [each for each in meant_options(name, self) if each not in self.leading_only])
+                or _is_foreign_option(name)
             ):
                 remedy = f"write {meant[0]}" if meant else "see --help for those of this verb"
                 raise click.UsageError(

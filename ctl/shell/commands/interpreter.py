@@ -12,6 +12,7 @@ import trio
 from ctl.commands.addresses import node_name
 from ctl.errors import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, CtlError
 from ctl.execute.gather import HINTS
+from ctl.execute.scan import Scan
 from ctl.render.console import say
 from ctl.shell.execute.connections import NoAnswerError, Value
 from ctl.shell.execute.router import Request, Router
@@ -51,6 +52,22 @@ class Interpreter:
             notify("the transaction did not run, because a watched key has changed")
             self.status = max(self.status, EXIT_FAILED)
         return reply
+
+    async def scan(self, pattern: str | None, count: int) -> None:
+        """Prints each key as a reply of its own."""
+
+        async def call(*args: bytes | str | int) -> Value:
+            argv = [each if isinstance(each, bytes) else os.fsencode(str(each)) for each in args]
+            return await self.session.execute(self.session.request(argv))
+
+        try:
+            async for keys in Scan(call, count, () if pattern is None else ("MATCH", pattern)):
+                for key in keys:
+                    await self.print(key, None)
+                await self.flush()
+        except ReplyError as error:
+            await self.print(error, None)
+            await self.flush()
 
     async def reject(self, problem: object) -> None:
         self.session.transaction.mark_incomplete()

@@ -7,13 +7,13 @@ import re
 import sys
 from collections.abc import Callable
 from contextlib import aclosing
-from itertools import takewhile
 from typing import Any
 
 import click
 
 from ctl.commands.addresses import URLS_SELECT_DATABASE, database_in_urls, node_name
 from ctl.commands.common import json_option, run, seeds_of, target, target_options, yes_option
+from ctl.commands.durations import Duration
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_OK, CtlError, UsageError
 from ctl.execute.local.cluster import load
@@ -24,6 +24,7 @@ from ctl.sentinel.commands.common import (
     sentinel_target,
 )
 from ctl.shell.commands.interpreter import Interpreter, notify
+from ctl.shell.commands.redis_cli import translate
 from ctl.shell.commands.script import Script
 from ctl.shell.execute.connections import Value
 from ctl.shell.execute.router import Router
@@ -32,14 +33,21 @@ from ctl.shell.plan.policies import FLUSHES
 from ctl.shell.plan.table import Argv
 from ctl.shell.render import replies
 
+SCAN_COUNT = 1000
 _ADDRESS = re.compile(r"(\S+:)?\d+|\w+://.*").fullmatch
 
 
 class ShellVerb(PassthroughVerb):
+    leading_only = ("-h", "--scan", "--pattern", "--count")
+
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[URLS_SELECT_DATABASE] = True
-        if "--scan" in takewhile("--".__ne__, args) and not ctx.resilient_parsing:
-            raise click.UsageError("there is no --scan: run SCAN 0 MATCH PATTERN, or KEYS PATTERN", ctx)
+        if not ctx.resilient_parsing:
+            with_value = [each for each in self.params if isinstance(each, click.Option) and not each.is_flag]
+            try:
+                args = translate(args, {name for option in with_value for name in option.opts})
+            except click.UsageError as error:
+                raise click.UsageError(error.message, ctx) from None
         return super().parse_args(ctx, args)
 
 
@@ -51,12 +59,15 @@ class ShellVerb(PassthroughVerb):
 @click.option("--resp3", is_flag=True, help="Use RESP3, which has maps, doubles and booleans.")
 @click.option("--raw/--no-raw", default=None, help="Print bare values; the default unless on a terminal.")
 @click.option("--stdin", "-x", is_flag=True, help="Read the last argument of CMD from standard input.")
+@click.option("--scan", is_flag=True, help="List the keys of all shards, one a line.")
+@click.option("--pattern", help="With --scan: list only the keys that match.")
+@click.option("--count", type=click.IntRange(1), help=f"With --scan: keys per step.  [default: {SCAN_COUNT}]")
 @click.option(
     "--timeout",
-    default=30.0,
-    type=click.FloatRange(0),
+    default="30s",
+    type=Duration(),
     show_default=True,
-    help="Seconds to wait for a failover, or for slots to stop moving.",
+    help="How long to wait for a failover, or for slots to stop moving.",
 )
 @target_options
 @own_options
@@ -68,11 +79,18 @@ def command(ctx: click.Context, /, args: tuple[str, ...], **options: Any) -> Non
 
     Runs CMD, or else the lines of standard input; on a terminal, it prompts for them. Options may stand
     before or after CMD; everything after -- is sent as it is. Exits with 1 if a reply is an error.
+
+    Before CMD, it also takes redis-cli's -h HOST, -p PORT, -a PASSWORD and -u URL. Like --addr, these select
+    the node's whole cluster.
     """
+    if options["scan"] and args:
+        raise UsageError("--scan takes no command", "Give a pattern with --pattern.")
+    if not options["scan"] and (options["pattern"] is not None or options["count"]):
+        raise UsageError("--pattern and --count need --scan")
     form = _form(options["raw"], options["as_json"])
     topology = _topology(options)
     db = database_in_urls(topology.seeds) if options["db"] is None else options["db"]
-    argv = _command_line(args, options["stdin"])
+    argv = [] if options["scan"] and not options["stdin"] else _command_line(args, options["stdin"])
 
     async def work() -> int:
         interpreter = Interpreter(Router(topology, options["timeout"], notify), form)
@@ -80,6 +98,9 @@ def command(ctx: click.Context, /, args: tuple[str, ...], **options: Any) -> Non
             await session.start(node=options["node"], db=db, resp3=options["resp3"])
             if not argv and (topology.refusal or not topology.fails_over):
                 await session.router.pool.keep_to(session.router.node_for(None))
+            if options["scan"]:
+                await interpreter.scan(options["pattern"], options["count"] or SCAN_COUNT)
+                return interpreter.status
             return await _run(interpreter, argv, yes=options["yes"])
 
     ctx.exit(run(work))

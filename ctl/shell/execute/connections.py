@@ -6,7 +6,7 @@ Unlike a `Client`, a connection reads RESP3 and waits for as long as a command b
 from __future__ import annotations
 
 import select
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeAlias
@@ -15,11 +15,12 @@ import hiredis
 import trio
 
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Credentials, Fleet
+from ctl.execute.gather import behind_proxy
 from ctl.execute.identity import Arguments, IdentityCheck, IdentityError
 from ctl.pin import Answer, Pin, server_ids
 from ctl.shell.plan.attributes import AttributeFilter
 from ctl.shell.plan.table import Argv
-from ctl.snapshot import Address, parse_info
+from ctl.snapshot import OTHER_NODE, Address, parse_info
 from node.resp.client import BufferedStream, ConnectionLost, LinkError, ReplyError, TimedOut, encode_command
 
 Value: TypeAlias = Any
@@ -61,6 +62,8 @@ class Connection:
 
     def __init__(self, node: Address, stream: BufferedStream, pushes: list[Value]) -> None:
         self.node = node
+        self.proxied_by: Address | None = None
+        """If `node` is a proxy port, the member that has accepted the connection."""
         self.settings: dict[str, Argv] = {}
         self.on_silence: SilenceHandler = time_out
         self._stream = stream
@@ -114,7 +117,7 @@ class Connection:
             with trio.move_on_after(DEFAULT_TIMEOUT_S) as silence:
                 await self._read()
             if silence.cancelled_caught:
-                await self.on_silence(self.node)
+                await self.on_silence(self.proxied_by or self.node)
         return value
 
     async def _read(self) -> None:
@@ -171,11 +174,7 @@ class Pool:
 
     async def get(self, node: Address, command: Sequence[bytes] = ()) -> Connection:
         """Raises LinkError, or ReplyError if the node refuses a setting. `command` is what will be sent."""
-        connection = self._connections.get(node)
-        if connection is None or not await connection.is_usable():
-            if connection is not None:
-                await connection.aclose()
-            connection = self._connections[node] = await self._open(node)
+        connection = await self._usable(node)
         try:
             await self._prepare(connection, node)
         except IdentityError as error:
@@ -183,6 +182,31 @@ class Pool:
                 raise
         if self.pin and not (connection.is_identified or node.expected):
             await self._require_pinned(connection, self.pin)
+        return connection
+
+    async def get_proxy(self, port: Address, members: Iterable[Address]) -> Connection:
+        """Like `get`, for a proxy port. Any of `members` may answer there, since they can share it."""
+        connection = await self._usable(port)
+        if not connection.proxied_by:
+            await self._log_in(connection)
+            [info] = await connection.call(("INFO", "cluster"))
+            if isinstance(info, ReplyError):
+                raise IdentityError(str(port), info.text)
+            node = behind_proxy(port, info, secure=self._fleet.secure)
+            member = next((each for each in members if node and each.expected == node.expected), None)
+            if member is None:
+                await connection.aclose()
+                raise IdentityError(str(port), f"{OTHER_NODE}, which is not a member")
+            connection.proxied_by, connection.is_identified = member, True
+        await self._prepare(connection, port)
+        return connection
+
+    async def _usable(self, node: Address) -> Connection:
+        connection = self._connections.get(node)
+        if connection is None or not await connection.is_usable():
+            if connection is not None:
+                await connection.aclose()
+            connection = self._connections[node] = await self._open(node)
         return connection
 
     async def keep_to(self, server: Address) -> None:
@@ -216,8 +240,11 @@ class Pool:
         """The fleet cannot check who answers, since the login is one of the settings."""
         return Connection(node, (await self._fleet.connect(node.expecting(None))).stream, self.pushes)
 
-    async def _prepare(self, connection: Connection, node: Address) -> None:
+    async def _log_in(self, connection: Connection) -> None:
         await self.configure(connection, ["auth"] if "auth" in self.settings else [])
+
+    async def _prepare(self, connection: Connection, node: Address) -> None:
+        await self._log_in(connection)
         await self._identities.require(connection, node)
         await self.configure(connection)
         connection.on_silence = self._on_silence
@@ -225,6 +252,8 @@ class Pool:
     async def configure(self, connection: Connection, names: Sequence[str] | None = None) -> None:
         """Applies the settings with these `names`, or all."""
         for name in sorted(self.settings) if names is None else names:  # AUTH comes first
+            if name == "readonly" and connection.proxied_by:  # a proxy port refuses it
+                continue
             if connection.settings.get(name) != (argv := self.settings[name]):
                 [reply] = await connection.call(argv)
                 if isinstance(reply, ReplyError):

@@ -26,8 +26,10 @@ async def ask_all(router: Router, nodes: Sequence[Address], request: Request, po
 
     async def ask(node: Address) -> None:
         replies[node] = await call_node(router, node, request)
-        if request.spec.name in WAITS and node not in router.topology.owners:
-            router.written.pop(node, None)  # a demoted primary would fail every later WAIT too
+        if request.spec.name in WAITS and (used := router.written.get(node)):
+            has_failed = isinstance(replies[node], ReplyError) and replies[node].code == "UNCONFIRMED"
+            if has_failed if used.proxied_by else node not in router.topology.owners:
+                del router.written[node]  # a demoted primary would fail every later WAIT too
 
     await concurrently(partial(ask, node) for node in nodes)
     values = [each for each in replies.values() if not is_unconcerned(router, request, each)]

@@ -24,8 +24,9 @@ from ctl.shell.execute.connections import (
     not_run,
     unconfirmed,
 )
+from ctl.shell.execute.proxy import ProxyPort
 from ctl.shell.execute.topology import Topology
-from ctl.shell.plan.policies import BY_SLOT_NUMBER, DATABASE_WIDE, WRITING_SCRIPTS
+from ctl.shell.plan.policies import ACROSS_SLOTS, BY_SLOT_NUMBER, DATABASE_WIDE, WRITING_SCRIPTS
 from ctl.shell.plan.table import Argv, Spec
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT, database_slot, slot_in
@@ -79,6 +80,7 @@ class Router:
         self.timeout_s = timeout_s
         self.notify = notify
         self.pool = Pool(topology.credentials, self._check_silent)
+        self.proxy = ProxyPort(topology, self.pool)
         self.pinned: Address | None = None
         self.written: dict[Address, Connection] = {}
         """The connections that have carried writes, for WAIT."""
@@ -114,6 +116,11 @@ class Router:
             self.topology.is_stale |= bool(self.topology.nodes)  # slots rarely move alone
         return redirect
 
+    def needs_proxy(self, name: str, reply: Value) -> bool:
+        """Whether a node has refused the command `name` for its slots, where a proxy port would not."""
+        is_spread = isinstance(reply, ReplyError) and reply.code == "CROSSSLOT"
+        return is_spread and self.is_sharded and name in ACROSS_SLOTS
+
     def note_write(self, spec: Spec, connection: Connection) -> None:
         """Without a command table, any command may have written."""
         if b"write" in spec.flags or spec.name in WRITING_SCRIPTS or not self.topology.table.specs:
@@ -132,13 +139,13 @@ class Router:
         except ReplyError as error:
             return error
 
-    async def deliver(self, request: Request) -> tuple[Value, Connection]:
+    async def deliver(self, request: Request, *, by_proxy: bool = False) -> tuple[Value, Connection]:
         """Returns the reply and the connection that it came on. Raises ReplyError if there is no reply."""
         spec, argv = request
         used: list[Connection] = []
 
         async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Value]:
-            used.append(connection := await self.pool.get(node, argv))
+            used.append(connection := await (self.proxy.connect() if by_proxy else self.pool.get(node, argv)))
             try:
                 return await send(connection.pipeline, [argv], asking=asking)
             except LinkError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache
 
 from ctl.errors import CtlError, UsageError
@@ -11,6 +12,7 @@ from ctl.plan.failover import find_one
 from ctl.shell.execute.connections import SETTINGS, Value, settings_in
 from ctl.shell.execute.fanout import broadcast, key_by_key
 from ctl.shell.execute.keyspace import on_all_keys
+from ctl.shell.execute.proxy import NoProxyError
 from ctl.shell.execute.router import Request, Router
 from ctl.shell.execute.subscriptions import STREAMS, Subscription
 from ctl.shell.execute.transaction import Transaction
@@ -174,10 +176,16 @@ class Session:
                 return await broadcast(self.router, request, policy)
             return await on_all_keys(self.router, request)
         reply = await self.router.call(request)
-        is_spread = isinstance(reply, ReplyError) and reply.code == "CROSSSLOT"
-        if is_spread and self.router.is_sharded and request.spec.name in SPLIT:
-            return await key_by_key(self.router, request)
-        return reply
+        if not self.router.needs_proxy(request.spec.name, reply):
+            return reply
+        if self.router.proxy.is_due:
+            with suppress(NoProxyError):
+                return (await self.router.deliver(request, by_proxy=True))[0]
+        if request.spec.name not in SPLIT:
+            return reply
+        if self.router.proxy.is_offered:
+            self._warn_once(f"the proxy port cannot be reached, so {request.spec.title} is not atomic")
+        return await key_by_key(self.router, request)
 
     def _spans_shards(self, spec: Spec) -> bool:
         is_wide = not self._is_unsharded if spec.name in DATABASE_WIDE else policy_of(spec) is not None
@@ -192,7 +200,7 @@ class Session:
         if spec.name in STREAMS or (spec.name in BY_SLOT_NUMBER and self.router.is_sharded):
             raise ReplyError(f"ERR {spec.title} is not allowed in a transaction")
         if self._spans_shards(spec):
-            raise ReplyError(f"ERR {spec.title} needs all shards, but a transaction runs on one")
+            raise ReplyError(f"ERR {spec.title} needs all shards, so send it outside MULTI")
         return await self.transaction.queue(request)
 
     async def _set(self, request: Request) -> Value:

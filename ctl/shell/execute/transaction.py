@@ -1,7 +1,10 @@
-"""WATCH, MULTI and EXEC on the node that owns the keys.
+"""WATCH, MULTI and EXEC on the node that owns the keys, or on the proxy port if they are in several slots.
 
 MULTI comes before any key is known, so it starts on any node. A redirection means that nothing has run: the
-transaction is discarded there and queued again at the target. A WATCH cannot be carried over like that.
+transaction is discarded there and queued again at the target. It moves to the proxy port in the same way, and
+only if it must, since that port refuses SELECT and other commands after MULTI.
+
+A WATCH cannot be carried over like that. So a standby connection to the proxy port watches the same keys.
 
 A transaction that cannot go on stays open, and refuses all commands up to EXEC or DISCARD. Otherwise they
 would run on their own.
@@ -13,11 +16,12 @@ from contextlib import suppress
 
 from ctl.execute.redirects import REDIRECTS, REDIRECTS_MAX, Redirect
 from ctl.shell.execute.connections import SETTINGS, Connection, Value, not_run, unconfirmed
+from ctl.shell.execute.proxy import NoProxyError
 from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.table import Argv
 from node.resp.client import LinkError, ReplyError
 
-_SPREAD = "CROSSSLOT the keys of the transaction are on different nodes, or their slot has moved"
+_UNWATCHED = "none has watched its keys: start again with WATCH"
 _ABORTED = "EXECABORT Transaction discarded because of previous errors."
 
 
@@ -33,6 +37,7 @@ class Transaction:
         self.is_watching = False
         self._has_errors = False
         self._connection: Connection | None = None
+        self._standby: Connection | None = None
         self._queued: list[Request] = []
 
     @property
@@ -46,11 +51,31 @@ class Transaction:
 
     async def watch(self, request: Request) -> Value:
         if self.is_watching:
-            return await self._send(request.argv)
-        reply, connection = await self._router.deliver(request)
-        if not isinstance(reply, ReplyError):
+            reply = await self._send(request.argv)
+        else:
+            reply, connection = await self._router.deliver(request)
+            if self._router.needs_proxy("watch", reply):
+                reply, connection = await self._router.deliver(request, by_proxy=True)
+            if isinstance(reply, ReplyError):
+                return reply
             self._connection, self.is_watching = connection, True
+            if self._router.is_sharded and self._router.proxy.is_due and not connection.proxied_by:
+                with suppress(ReplyError):
+                    self._standby = await self._router.proxy.connect()
+        if self._standby and not isinstance(reply, ReplyError):
+            await self._watch_on(self._standby, request.argv)
         return reply
+
+    async def _watch_on(self, standby: Connection, argv: Argv) -> None:
+        """A standby that has missed a key is given up. That matters only if the transaction needs it."""
+        self._standby = None
+        try:
+            with suppress(ReplyError):
+                if await self._call(standby, argv) == b"OK":
+                    self._standby = standby
+        finally:
+            if self._standby is None:
+                await standby.aclose()
 
     async def begin(self, request: Request) -> Value:
         self.is_open = True
@@ -85,15 +110,20 @@ class Transaction:
                         self._router.pool.remember(spec.name, argv, self._connection)
             return replies
         finally:
-            self.reset()
+            await self._end()
 
     async def discard(self) -> Value:
         """DISCARD, or UNWATCH before MULTI."""
         try:
             await self._leave()
         finally:
-            self.reset()
+            await self._end()
         return b"OK"
+
+    async def _end(self) -> None:
+        standby = self._standby
+        self.reset()
+        await _release(standby, b"UNWATCH")
 
     async def _abandon(self) -> None:
         """Makes the transaction fail."""
@@ -102,18 +132,8 @@ class Transaction:
         self._connection = None
 
     async def _leave(self) -> None:
-        """Returns the connection to its normal state, or else closes it."""
-        try:
-            with suppress(LinkError):
-                ending = [b"DISCARD" if self.is_open else b"UNWATCH"]
-                if (
-                    self._connection
-                    and self._connection.is_idle
-                    and await self._connection.call(ending) == [b"OK"]
-                ):
-                    self._connection = None
-        finally:
-            await self._abandon()
+        connection, self._connection = self._connection, None
+        await _release(connection, b"DISCARD" if self.is_open else b"UNWATCH")
 
     async def _send(self, argv: Argv) -> Value:
         if self._connection is None:
@@ -123,19 +143,24 @@ class Transaction:
         try:
             for _ in range(REDIRECTS_MAX):
                 reply = await self._call(self._connection, argv)
+                if self._connection.proxied_by:
+                    return reply
+                if self._router.needs_proxy(argv[0].lower().decode(errors="replace"), reply):
+                    break
                 redirect = self._router.redirect_in(self._connection.node, reply)
                 if redirect is None:
                     return reply
-                if self.is_watching:
+                if self.is_watching and argv == [b"EXEC"]:
+                    raise ReplyError("CROSSSLOT the slot of the transaction has moved since WATCH")
+                if self.is_watching or not await self._move(redirect):
                     break
-                await self._move(redirect)
-            raise ReplyError(_SPREAD)
+            return await self._call(await self._move_to_proxy(), argv)
         except BaseException:
             await self._abandon()
             raise
 
     async def _call(self, connection: Connection, argv: Argv) -> Value:
-        router, node = self._router, connection.node
+        router, node = self._router, connection.proxied_by or connection.node
         if not await connection.is_usable() or (router.fails_over and router.topology.has_failed(node)):
             raise not_run(f"{node}: the connection was lost, and the transaction with it")
         try:
@@ -145,7 +170,8 @@ class Transaction:
         except LinkError as error:
             raise (unconfirmed if argv == [b"EXEC"] else not_run)(error) from error
 
-    async def _move(self, redirect: Redirect) -> None:
+    async def _move(self, redirect: Redirect) -> bool:
+        """Returns whether the target serves the keys that are queued."""
         await self._leave()
         retries = Retries(self._router)
         while self._connection is None:
@@ -154,12 +180,43 @@ class Transaction:
             except LinkError as error:
                 await retries.pause(error)
                 redirect = redirect._replace(target=self._router.node_for(redirect.slot), is_ask=False)
+        return await self._queue_again(self._connection, asking=redirect.is_ask)
+
+    async def _move_to_proxy(self) -> Connection:
+        await self._leave()
+        proxy = self._standby or await self._router.proxy.connect()
+        if self.is_watching and proxy is not self._standby:
+            raise NoProxyError(_UNWATCHED)
+        self._connection, self._standby = proxy, None
+        if self.is_open and not await self._queue_again(proxy, asking=False):
+            raise NoProxyError("it has redirected a command")
+        return proxy
+
+    async def _queue_again(self, connection: Connection, *, asking: bool) -> bool:
+        """Returns False if a command is redirected."""
         try:
+            await self._router.pool.configure(connection)
             # Two steps: if MULTI were refused, commands sent along with it would run at once.
-            begin = [[b"ASKING"]] * redirect.is_ask + [[b"MULTI"]]
-            for commands in (begin, [argv for _, argv in self._queued]):
-                for reply in await self._connection.call(*commands):
+            for commands in ([[b"ASKING"]] * asking + [[b"MULTI"]], [argv for _, argv in self._queued]):
+                for reply in await connection.call(*commands):
                     if isinstance(reply, ReplyError):
-                        raise ReplyError(_SPREAD) if reply.code in REDIRECTS else reply
+                        if reply.code in REDIRECTS:
+                            return False
+                        raise reply
         except LinkError as error:
             raise not_run(error) from error
+        return True
+
+
+async def _release(connection: Connection | None, ending: bytes) -> None:
+    """Returns a connection to its normal state, or else closes it. A refused EXEC may have ended MULTI."""
+    if connection is None:
+        return
+    reply = None
+    try:
+        with suppress(LinkError):
+            if connection.is_idle:
+                [reply] = await connection.call([ending])
+    finally:
+        if reply != b"OK" and not (isinstance(reply, ReplyError) and "without MULTI" in reply.text):
+            await connection.aclose()

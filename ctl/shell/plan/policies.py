@@ -107,6 +107,8 @@ SPLIT: dict[str, tuple[int, Merge]] = {
     **dict.fromkeys(("del", "exists", "touch", "unlink"), (1, _SUM)),
 }
 """Commands that can run key by key: their arguments per key, and how to merge the replies."""
+ACROSS_SLOTS = frozenset({*SPLIT, "exec", "json.mget", "watch"})
+"""Commands whose keys may be in any slots on a proxy port."""
 
 
 def policy_of(spec: Spec) -> Policy | None:

@@ -42,6 +42,8 @@ def test_a_scan_covers_all_shards_across_runs(shell, cluster):
         [[cursor, page]] = shell.replies(cluster.url, f"SCAN {cursor or 0} COUNT 600")
         found.update(page)
     assert found == keys
+    listed = shell(cluster.url, "--scan", "--pattern", "k1*", "--count", "600").stdout.split()
+    assert set(listed) == {key for key in keys if key.startswith("k1")}
 
 
 def test_scripts_and_functions_reach_all_shards(shell, cluster):
@@ -89,6 +91,11 @@ def test_transactions_go_to_their_keys(shell, cluster):
 )
 def test_nothing_of_a_failed_transaction_runs(shell, cluster, start):
     assert shell.replies(cluster.url, f"{start}; INCR a; EXEC; DBSIZE", status=1)[-2:] == ["-EXECABORT", 0]
+
+
+@pytest.mark.parametrize("script", ["MULTI\nINCR a\nINCR b\nEXEC", "WATCH a b"])
+def test_a_transaction_across_slots_asks_for_a_proxy_port(shell, cluster, script):
+    assert "cluster-proxy-port" in shell(cluster.url, typed=script, status=1).stderr
 
 
 def test_a_slot_that_moves_key_by_key(shell, cluster):

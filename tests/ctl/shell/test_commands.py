@@ -99,12 +99,13 @@ def test_a_label_query_sees_exactly_the_lines_before_it(shell, shoal_cluster):
 def test_tls(shell, piped, certificates):
     tls = Tls(*(str(certificates / name) for name in ("ca.crt", "node.crt", "node.key")))
     options = ("--tls", "--cacert", tls.ca_cert, "--cert", tls.cert, "--key", tls.key)
-    with Cluster(replicas=0, tls=tls) as cluster:
+    with Cluster(replicas=0, tls=tls, proxy=True) as cluster:
         address = f"{cluster.nodes[0].host}:{cluster.nodes[0].port}"
         subscriber = piped(address, *options, "SSUBSCRIBE", "a")
         assert subscriber.read()[0] == "ssubscribe"
         assert shell.replies(address, "MSET a 1 b 2 c 3; DBSIZE; SPUBLISH a hi", *options) == ["OK", 3, 1]
         assert subscriber.read() == ["smessage", "a", "hi"]
+        assert shell.replies(address, "MULTI; INCR a; INCR b; EXEC", *options)[-1] == [2, 3]
         for incomplete in (options[:0], options[:1], options[:3]):
             assert "tls" in shell(address, *incomplete, "PING", status=3).stderr.lower()
 
@@ -141,12 +142,17 @@ def test_call_points_to_the_shell(shoal_cluster):
 
 
 @pytest.mark.parametrize(
-    ("option", "ours"),
-    [("-h", "--addr"), ("-p", "--addr"), ("-u", "--addr"), ("-a", "--password"), ("--scan", "SCAN 0")],
+    ("command", "option"),
+    [
+        ("FT.SEARCH", "[SORTBY field [ASC|DESC]]"),
+        ("FT.AGGREGATE", "GROUPBY"),
+        ("FT.HYBRID", "COMBINE"),
+        ("FT.CREATE", "DISTANCE_METRIC"),
+        ("FT.ALTER", "SORTABLE"),
+    ],
 )
-def test_options_of_redis_cli_fail_with_our_spelling(shell, shoal_node, option, ours):
-    assert ours in shell(shoal_node.url, option, "x", "DEL", "k", status=2).output
-    assert "Usage:" in shell(shoal_node.url, "-h").output
+def test_help_lists_the_options_of_search(shell, shoal_node, command, option):
+    assert option in shell(shoal_node.url, "HELP", command).stdout
 
 
 @pytest.mark.parametrize("script", [b"# note\rDEL k\r", b"DEL other\rGET k\r", b'DEL "other"\rGET "k"'])

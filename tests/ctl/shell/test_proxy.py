@@ -1,0 +1,94 @@
+"""Requests across slots run on the proxy port. The keys a and b are on two shards, b and f on one."""
+
+import pytest
+
+from ctl.shell.execute.proxy import ProxyPort
+from ctl.snapshot import Address
+from shoal.testing import Cluster
+
+pytestmark = pytest.mark.extended
+
+TRANSACTION = "MULTI; INCR a; INCR b; EXEC"
+
+
+@pytest.fixture(scope="module")
+def started():
+    config = {"cluster-node-timeout": 60_000, "cluster-proxy-timeout": 600_000}
+    config["cluster-unsharded-databases"] = "no"
+    with Cluster(shards=2, replicas=0, proxy=True, config=config) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def url(started):
+    for node in started.nodes:
+        node.call("FLUSHALL")
+        node.call("CONFIG", "SET", "cluster-proxy-transactions", "yes")
+    return started.url
+
+
+@pytest.mark.parametrize(
+    ("script", "status"),
+    [
+        (TRANSACTION, 0),
+        ("SET b 1; MULTI; INCR b; INCR f; EXEC; WAIT 0 0", 0),
+        ("MULTI; PING; MSET a 1 b 2; MGET a b; DEL a f; EXEC", 0),
+        ("MULTI; INCR a; INCR b; DISCARD", 0),
+        ("MULTI; INCR a; INCR b; NONSENSE; EXEC", 1),
+        (f"WATCH a; {TRANSACTION}", 0),
+        (f"WATCH a b; MGET a b; {TRANSACTION}", 0),
+        (f"WATCH a; INCR a; {TRANSACTION}", 1),
+        (f"WATCH a; INCR a; WATCH b; {TRANSACTION}", 1),
+        (f"WATCH b; WATCH f; INCR f; {TRANSACTION}", 1),
+        (f"WATCH a b; MSET x 1 y 1; INCR b; {TRANSACTION}", 1),
+        (f"WATCH a; UNWATCH; INCR a; {TRANSACTION}", 0),
+        (f"WATCH a; MULTI; INCR a; CLIENT SETNAME me; EXEC; {TRANSACTION}", 0),
+        (f"MGET a b; SELECT 1; {TRANSACTION}; GET a; SELECT 0", 0),
+        ("JSON.SET x $ 1; JSON.SET z $ 2; JSON.MGET x z $", 0),
+    ],
+)
+def test_the_replies_are_those_of_one_server(shell, url, shoal_node, script, status):
+    script += "; GET a; GET b; MGET a b f"
+    assert shell.replies(url, script, status=status) == shell.replies(shoal_node.url, script, status=status)
+
+
+def test_settings_carry_over(shell, url):
+    shell.replies(url, "ACL SETUSER app on >pw ~a ~b +@all; HSET a f v")
+    script = "READONLY; HELLO 3 AUTH app pw; WATCH a; MULTI; HGETALL a; INCR b; EXEC"
+    replies = shell.replies(url, f"{script}; MULTI; DEL a; DEL b; DEL c; EXEC", status=1)
+    assert replies[6:] == [[{"f": "v"}, 1], "OK", "QUEUED", "QUEUED", "-NOPERM", "-EXECABORT"]
+
+
+def test_a_shard_that_refuses_its_part_stops_all_of_mset(shell, url, started):
+    started.primary_of("b").call("CONFIG", "SET", "min-replicas-to-write", 1)
+    try:
+        assert shell.replies(url, "MSET a 1 b 2; DBSIZE", status=1) == ["-NOREPLICAS", 0]
+    finally:
+        started.primary_of("b").call("CONFIG", "SET", "min-replicas-to-write", 0)
+
+
+@pytest.mark.parametrize(
+    ("start", "remedy"),
+    [
+        ("CONFIG SET cluster-proxy-transactions no", "cluster-proxy-transactions"),
+        ("ACL SETUSER plain on >pw ~* +@all -info; AUTH plain pw", "--addr"),
+    ],
+)
+def test_a_refusal_says_what_to_do(shell, url, start, remedy):
+    assert remedy in shell(url, typed=f"{start};{TRANSACTION}".replace(";", "\n"), status=1).stderr
+    assert shell.replies(url, "DBSIZE") == [0]
+
+
+def test_a_watch_that_the_port_has_missed_is_not_dropped(shell, url):
+    directive = "CONFIG SET cluster-proxy-transactions"
+    shell.replies(url, f"{directive} no")
+    script = f"WATCH a; INCR a; {directive} yes; {TRANSACTION}; {TRANSACTION}"
+    assert shell.replies(url, script, status=1)[6::4] == ["-EXECABORT", [2, 1]]
+
+
+def test_another_cluster_on_the_port_gets_nothing(shell, url, shoal_cluster, monkeypatch):
+    monkeypatch.setattr(ProxyPort, "_address", lambda _: Address("127.0.0.1", shoal_cluster.proxy_port))
+    assert "another node answers" in shell(url, typed=TRANSACTION.replace(";", "\n"), status=1).stderr
+    assert shell.replies(url, "WATCH a; MULTI; INCR a; EXEC")[-1] == [1]
+    assert "not atomic" in shell(url, "MSET", "a", "1", "b", "2").stderr
+    assert [shell.replies(each, "DBSIZE") for each in (url, shoal_cluster.url)] == [[2], [0]]
