@@ -79,9 +79,12 @@ def look(
     """The document of `ctl cluster watch --json`, extended. `trouble` is a problem with the journals, and
     `startable` are the nodes of a local cluster.
     """
+    lacks_info = not all(view.info for view in now.snapshot.views)
     if now.silent:
         action = "ctl cluster start" if startable else ""
         findings = [Finding("error", "unreachable", f"no node answers: {now.silent}", "", action=action)]
+    elif lacks_info:  # voters and replication are unknown, so findings could be wrong
+        findings = []
     else:
         findings = suggest_start(lasting(now.snapshot, now.known), now.snapshot, startable)
     return {
@@ -94,6 +97,7 @@ def look(
             for node_id, each in figures.items()
         },
         "changes": [_under_way(each) for each in under_way],
+        "lacks_info": lacks_info,
         "trouble": trouble or None,
     }
 

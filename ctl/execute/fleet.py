@@ -64,8 +64,14 @@ class Fleet:
     one of its LinkErrors. A broken connection is reopened on the next call.
     """
 
-    def __init__(self, credentials: Credentials, *, timeout_s: float = DEFAULT_TIMEOUT_S) -> None:
-        """Raises UsageError for unusable certificates."""
+    def __init__(
+        self, credentials: Credentials, *, timeout_s: float = DEFAULT_TIMEOUT_S, needs_info: bool = True
+    ) -> None:
+        """Raises UsageError for unusable certificates.
+
+        Unless it `needs_info`, a node that denies the user INFO still has a view, whose `info` is empty.
+        """
+        self.needs_info = needs_info
         self._credentials = credentials
         self._base_timeout_s = timeout_s
         self._addresses: set[Address] = set()

@@ -67,6 +67,8 @@ async def ask(fleet: Fleet, address: Address, *info_sections: str) -> NodeView:
             return await ask(fleet, node, *info_sections)
         except LinkError as error:
             raise LinkError(str(address), f"{PROXY} {error}") from error
+    if isinstance(replies[-1], ReplyError) and replies[-1].code == "NOPERM" and not fleet.needs_info:
+        del replies[2:]
     nodes, state, *info = map(reply_text, replies)
     view = NodeView(address, parse_cluster_nodes(nodes), parse_info(state), parse_info("\n".join(info)))
     clock = ClockOffset.of(view.info, asked_ms, steady_ms())

@@ -29,9 +29,17 @@ class Sampler:
     """Takes samples over connections that stay open. With `times`, it also asks for command latencies."""
 
     def __init__(
-        self, credentials: Credentials, seeds: Sequence[Address], *, interval_s: float, times: bool = False
+        self,
+        credentials: Credentials,
+        seeds: Sequence[Address],
+        *,
+        interval_s: float,
+        times: bool = False,
+        needs_info: bool = True,
     ) -> None:
-        self._fleet = Fleet(credentials, timeout_s=max(0.2, min(PATIENCE_S, interval_s)))
+        self._fleet = Fleet(
+            credentials, timeout_s=max(0.2, min(PATIENCE_S, interval_s)), needs_info=needs_info
+        )
         self._pin = Pin()
         self._seeds = {*pinned(seeds, self._pin)}
         self._last: Sample | None = None
@@ -71,7 +79,7 @@ class Sampler:
         if self._last is not None:
             return await gather(self._fleet, self._seeds)
         # A failure of the first poll ends the verb, so the usual timeout applies, however short the interval.
-        async with Fleet(self._fleet.credentials) as fleet:
+        async with Fleet(self._fleet.credentials, needs_info=self._fleet.needs_info) as fleet:
             return await gather(fleet, self._seeds, patience_s=PATIENCE_S)
 
     async def _moving(self, snapshot: ClusterSnapshot) -> tuple[OpenMove, ...]:

@@ -27,6 +27,7 @@ from ctl.commands.common import (
     target,
     target_options,
 )
+from ctl.commands.durations import Duration
 from ctl.dashboard.commands.key_routes import BODY_MAX, KeyRoutes
 from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import USER, AccessControl, is_this_machine
@@ -35,6 +36,7 @@ from ctl.dashboard.execute.details import DetailsCollector
 from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.errors import CtlError, UsageError
 from ctl.execute.autopilot_status import read_status
+from ctl.execute.fleet import Fleet
 from ctl.execute.tls import tls_server
 from ctl.plan.clusters import clusters_in
 from ctl.render.console import say
@@ -51,9 +53,7 @@ PEM = click.Path(dir_okay=False)
     "--port", default=0, type=click.IntRange(0, 65535), help="Port of the page.  [default: a free one]"
 )
 @click.option("--no-browser", is_flag=True, help="Only print the address.")
-@click.option(
-    "--interval", default=1.0, type=click.FloatRange(0.1), show_default=True, help="Seconds between updates."
-)
+@click.option("--interval", default="1s", type=Duration(0.1), show_default=True, help="Time between updates.")
 @click.option("--allow-changes", is_flag=True, help="Let the page change the cluster: move slots, add nodes.")
 @click.option("--show-values", is_flag=True, help="Let the page list keys and show their values.")
 @click.option(
@@ -146,7 +146,10 @@ class Dashboard:
     async def run(self) -> None:
         """Runs until cancelled. Raises CtlError if no node answers or the port is in use."""
         where = self.where
-        sampler = Sampler(where.credentials, where.seeds, interval_s=self.interval_s, times=True)
+        sampler = Sampler(
+            where.credentials, where.seeds, interval_s=self.interval_s, times=True, needs_info=False
+        )
+        key_fleet = partial(Fleet, where.credentials, needs_info=False)
         with TemporaryDirectory(prefix="shoal-dashboard-") as directory:
             async with (
                 where.fleet() as fleet,
@@ -167,9 +170,7 @@ class Dashboard:
                 changer = (
                     ChangeLauncher(environment, nursery, Path(directory)) if self.allow_changes else None
                 )
-                keys = (
-                    KeyRoutes(where.fleet, lambda: observer.look.now.snapshot) if self.show_values else None
-                )
+                keys = KeyRoutes(key_fleet, lambda: observer.look.now.snapshot) if self.show_values else None
                 site = DashboardRoutes(
                     access, observer, changer, self.interval_s, keys, nodes_use_tls=fleet.secure
                 )

@@ -17,7 +17,7 @@ from ctl.dashboard.execute.keys.series import read_plot
 from ctl.dashboard.execute.keys.session import RoutedKey, Session
 from ctl.dashboard.execute.keys.values import read_key
 from ctl.dashboard.plan.key_edits import Edit, command_line, element_commands
-from ctl.dashboard.plan.notation import parse_number, parse_pattern, unescape, utf8
+from ctl.dashboard.plan.notation import parse_number, parse_search, unescape, utf8
 from ctl.dashboard.plan.value_page import PageRequest
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Fleet, as_ctl_errors
@@ -48,8 +48,8 @@ class KeyRoutes:
             return await self._run(fields["number"])
         async with self._session(parse_number(fields["db"], "the database", 2**31)) as session:
             if what == "scan":
-                pattern, kind = parse_pattern(fields["pattern"]), unescape(fields["type"])
-                return asdict(await KeyScan(session, pattern, kind, fields["cursor"]).run())
+                search, kind = parse_search(fields["pattern"]), unescape(fields["type"])
+                return asdict(await KeyScan(session, search, kind, fields["cursor"]).run())
             if "key" not in fields:
                 raise UsageError("the request names no key")
             key = RoutedKey(session, unescape(fields["key"]))
@@ -60,7 +60,7 @@ class KeyRoutes:
         with as_ctl_errors():
             async with self._new_fleet() as fleet:
                 try:
-                    yield Session(fleet, self._snapshot(), db)
+                    yield await Session.start(fleet, self._snapshot(), db)
                 except (AttributeError, LookupError, TypeError, ValueError) as error:
                     # Modules differ between servers. One odd reply must not end the dashboard.
                     raise CtlError(f"unexpected reply from a node: {error!r}", "Try ctl shell.") from error

@@ -17,7 +17,7 @@ import { showSlowLog } from "./slow_log.js";
 import { bytes, clock, count, plural, span } from "./words.js";
 
 const EVENTS_SHOWN = 100;
-const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad" };
+const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad", unchecked: "" };
 const seen = { look: null, inspected: [], url: null };
 const band = new SlotBand(byId("slots"), byId("slots-note"));
 const charts = new Charts(byId("charts"));
@@ -38,6 +38,8 @@ function total(name, value) {
 function showTotals(look) {
   const sum = (field, among = look.nodes) => among.reduce((all, node) => all + (node[field] ?? 0), 0);
   const primaries = look.nodes.filter((node) => node.role === "primary");
+  byId("no-info").hidden = !look.lacks_info;
+  for (const part of document.querySelectorAll("[data-needs-info]")) part.hidden = look.lacks_info;
   total("ops/s", count(sum("ops_per_s", primaries.map((node) => look.figures[node.id] ?? {}))));
   total("keys", count(sum("keys", primaries)));
   total("memory", bytes(sum("memory_bytes", primaries)));
@@ -56,7 +58,7 @@ function showAddress({ url, proxy }) {
 // The state follows the list of findings: those of the latest poll, and those of the latest inspection.
 function showState() {
   const worst = findings.show([...seen.look.findings, ...seen.inspected]);
-  const condition = seen.look.condition === "fail" ? "fail" : worst;
+  const condition = seen.look.condition === "fail" ? "fail" : seen.look.lacks_info ? "unchecked" : worst;
   const [word, tone] = seen.look.unreachable ? ["no node answers", "bad"] : [condition, CONDITIONS[condition]];
   set(byId("state"), { textContent: word, className: `pill ${tone}` });
   set(document, { title: `${word} · Shoal` });
@@ -95,6 +97,7 @@ on("start", (start) => {
   charts.start(start.at_s, start.history);
 });
 on("look", (look) => {
+  if (look.lacks_info) for (const node of look.nodes) node.impairment = null; // a link is unknown, not down
   learn(look.nodes);
   seen.look = look;
   showState();

@@ -7,6 +7,8 @@ invisible characters, and the carriage return, which a browser's text field woul
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from typing import NamedTuple
 
 from ctl.errors import UsageError
 from ctl.text import shown
@@ -17,6 +19,7 @@ VALUE_BYTES = 64 * 1024
 """The most that the page shows of one string or element at a time, and the most that it can edit."""
 
 _ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.?))", re.DOTALL)
+_WILDCARD = re.compile(rb"[*?\[]")
 _GLOB_SPECIAL = re.compile(rb"[*?\[\]\\]")
 
 
@@ -85,9 +88,27 @@ def prefix_pattern(prefix: bytes) -> str:
     return re.sub(r"[*?\[\]]", r"\\\g<0>", escape(prefix)) + "*"
 
 
-def is_literal(pattern: bytes) -> bool:
-    """Whether the pattern is simply a name."""
-    return not _GLOB_SPECIAL.search(pattern)
+class Search(NamedTuple):
+    """The `names` to look up, and the `pattern` to scan for unless it is empty."""
+
+    names: list[bytes]
+    pattern: bytes
+
+
+def parse_search(text: str) -> Search:
+    r"""Reads a search both as a name and as a pattern, since `user[1]` may be either. Raises UsageError.
+
+    A backslash that escapes nothing, as in `App\Models\*`, shows that all of them are meant literally.
+    """
+    typed = utf8(text)
+    is_plain = any(not byte and (char.isalnum() or not char) for byte, char in _ESCAPE.findall(typed))
+    pattern = typed.replace(b"\\", b"\\\\") if is_plain else parse_pattern(text)
+    names = [typed] if b"[" in typed or b"\\" in typed else []  # otherwise the pattern matches it
+    with suppress(UsageError):
+        names += [unescape(text)] if names else []
+    if _WILDCARD.search(_ESCAPE.sub(b"", pattern)):
+        return Search(sorted({*names}), pattern)
+    return Search(sorted({*names, re.sub(rb"(?s)\\(.)", rb"\1", pattern)}), b"")
 
 
 def parse_number(text: str, what: str, limit: int = 2**63) -> int:

@@ -76,7 +76,7 @@ def percentile(calls: Mapping[int, int], share: float) -> float | None:
 
 def figures(before: Sample | None, now: Sample, member: Member) -> NodeMetrics:
     """The figures for `member` between the two samples."""
-    if member.view is None or now.silent:
+    if member.view is None or not member.view.info or now.silent:
         return NodeMetrics()
     memory = _number(member, "used_memory")
     limit = _number(member, "maxmemory") or None

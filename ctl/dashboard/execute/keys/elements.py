@@ -13,13 +13,13 @@ from typing import Any, TypeAlias
 from ctl.dashboard.execute.keys.connection import checked, optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey
 from ctl.dashboard.execute.keys.summaries import facts_of
+from ctl.dashboard.execute.keys.without_info import run_id_from
 from ctl.dashboard.plan.notation import (
     VALUE_BYTES,
     Truncated,
     escape,
-    is_literal,
     parse_number,
-    parse_pattern,
+    parse_search,
     unescape,
 )
 from ctl.dashboard.plan.value_page import (
@@ -33,6 +33,7 @@ from ctl.dashboard.plan.value_page import (
     plain_row,
 )
 from ctl.errors import CtlError, UsageError
+from ctl.execute.inspection import LINKS
 from ctl.snapshot import parse_info
 from node.resp.client import ReplyError
 
@@ -66,6 +67,15 @@ async def _fill(key: RoutedKey, request: PageRequest, read: ReadBatch) -> Batch:
     return rows, at
 
 
+async def _process(key: RoutedKey) -> str:
+    """Identifies the process that has the key."""
+    [info] = await key.pipeline([("INFO", "server")])
+    if isinstance(info, bytes):
+        return parse_info(info.decode(errors="replace")).get("run_id", "")[:8]
+    [links] = await key.pipeline([LINKS])
+    return f"{key.node}/{run_id_from(links)}"
+
+
 async def _scan(
     key: RoutedKey,
     request: PageRequest,
@@ -74,9 +84,10 @@ async def _scan(
     *options: str,
 ) -> Batch:
     """Pages with HSCAN or SSCAN. A position names its process, since a cursor means nothing to another."""
-    [info] = checked(await key.pipeline([("INFO", "server")]))
-    process, connection = parse_info(info.decode(errors="replace")).get("run_id", "")[:8], key.connection
-    pattern, is_rare = parse_pattern(request.match), False
+    (names, pattern), is_rare = parse_search(request.match), False
+    if not pattern:
+        return [], None
+    process, connection = await _process(key), key.connection
 
     async def read(at: str, count: int) -> Batch:
         nonlocal is_rare
@@ -88,7 +99,9 @@ async def _scan(
         if (at and issuer != process) or key.connection is not connection:
             raise CtlError("the key has moved since the previous page", "Start again from the first page.")
         is_rare = bool(request.match) and not found and count == BATCH_MAX
-        return await rows_of(found) if found else [], f"{int(cursor)}@{process}" if int(cursor) else None
+        listed = set(map(escape, names))  # the first page has them
+        rows = [row for row in (await rows_of(found) if found else []) if row.element not in listed]
+        return rows, f"{int(cursor)}@{process}" if int(cursor) else None
 
     return await _fill(key, request, read)
 
@@ -111,24 +124,25 @@ async def read_hash(key: RoutedKey, request: PageRequest) -> ValuePage:
             values.update(zip(small, await key.call("HMGET", *small), strict=True))
         return await with_values([each for pair in values.items() if pair[1] is not None for each in pair])
 
-    if is_literal(name := parse_pattern(request.match)):
-        return ValuePage(("Field", "Value"), await without_values([name]))
+    names = [] if request.at else parse_search(request.match).names
+    named = await without_values(names) if names else []
     try:
-        batch = await _scan(key, request, without_values, "HSCAN", "NOVALUES")
+        rows, at = await _scan(key, request, without_values, "HSCAN", "NOVALUES")
     except ReplyError as error:
         if "syntax" not in error.text:  # NOVALUES came with Redis 7.4 and Valkey 8
             raise
-        batch = await _scan(key, request, with_values, "HSCAN")
-    return ValuePage(("Field", "Value"), *batch)
+        rows, at = await _scan(key, request, with_values, "HSCAN")
+    return ValuePage(("Field", "Value"), named + rows, at)
 
 
 async def read_set(key: RoutedKey, request: PageRequest) -> ValuePage:
     async def rows_of(members: list[bytes]) -> list[Row]:
         return [element_row(member, (member,), 1) for member in members]
 
-    if is_literal(name := parse_pattern(request.match)):
-        return ValuePage(("Member",), await rows_of([name] if await key.call("SISMEMBER", name) else []))
-    return ValuePage(("Member",), *await _scan(key, request, rows_of, "SSCAN"))
+    names = [] if request.at else parse_search(request.match).names
+    named = await rows_of([name for name in names if await key.call("SISMEMBER", name)])
+    rows, at = await _scan(key, request, rows_of, "SSCAN")
+    return ValuePage(("Member",), named + rows, at)
 
 
 async def read_list(key: RoutedKey, request: PageRequest) -> ValuePage:

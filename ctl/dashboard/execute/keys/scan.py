@@ -6,16 +6,20 @@ and stay pending.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import trio
 
 from ctl.dashboard.execute.keys.connection import checked, optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey, Session
-from ctl.dashboard.plan.notation import NAME_BYTES, Truncated, escape, is_literal, size_of
+from ctl.dashboard.execute.keys.without_info import run_id_from
+from ctl.dashboard.plan.notation import NAME_BYTES, Search, Truncated, escape, size_of
 from ctl.dashboard.plan.value_page import PAGE_BYTES, PAGE_ROWS
+from ctl.errors import CtlError
 from ctl.execute.gather import ask
+from ctl.execute.inspection import LINKS
 from ctl.execute.redirects import parse_redirect, send
 from ctl.execute.scan import Cursor, Scan
 from ctl.plan.unsharded import databases_in
@@ -61,9 +65,10 @@ class KeyPage:
 class KeyScan:
     """One request's part of a search. `kind` is a reply of TYPE, or empty for all types."""
 
-    def __init__(self, session: Session, pattern: bytes, kind: bytes, cursor: str) -> None:
+    def __init__(self, session: Session, search: Search, kind: bytes, cursor: str) -> None:
         self._session = session
-        self._pattern = pattern
+        self._names, self._pattern = search
+        self._is_first = not cursor
         self._kind = kind
         is_unsharded = session.db in session.snapshot.unsharded
         slots = SlotSet([database_slot(session.db)]) if is_unsharded else SlotSet.all()
@@ -75,12 +80,29 @@ class KeyScan:
     async def run(self) -> KeyPage:
         """Raises CtlError, LinkError, ReplyError."""
         page = self._page
-        await (self._look_up(self._pattern) if is_literal(self._pattern) else self._search())
+        if self._pattern:
+            await self._search()
+        if page.cursor is None:
+            await self._look_up_names()
+        elif self._is_first:
+            with suppress(CtlError, LinkError, ReplyError):  # the last page tries again
+                await self._look_up_names()
         for member, slots in self._session.shards():
             unknown = dict.fromkeys(databases_in(self._session.snapshot, slots), 0)
             for db, keys in (keys_by_database(member.view.info) if member.view else unknown).items():
                 page.databases[db] = page.databases.get(db, 0) + keys
         return page
+
+    async def _look_up_names(self) -> None:
+        """A name that the user may not read is an error only if nothing else can be meant."""
+        denied = 0
+        for name in self._names:
+            try:
+                await self._look_up(name)
+            except ReplyError as error:
+                denied += 1
+                if error.code != "NOPERM" or (denied == len(self._names) and not self._pattern):
+                    raise
 
     async def _look_up(self, name: bytes) -> None:
         kind, ttl_ms = await RoutedKey(self._session, name).pipeline([("TYPE", name), ("PTTL", name)])
@@ -134,11 +156,18 @@ class KeyScan:
 
     async def _visit(self, address: Address) -> None:
         """Starts or continues a pass, until it ends or the page is full."""
-        if self._cursor.enter(view := await ask(self._session.fleet, address, "server")):
+        if self._cursor.enter(view := await self._view(address)):
             position = await self._scan(view)
-            self._cursor.leave(await ask(self._session.fleet, address, "server"), position)
+            self._cursor.leave(await self._view(address), position)
         elif not await self._session.refresh():
             raise LinkError(str(address), "moving to another node")
+
+    async def _view(self, address: Address) -> NodeView:
+        view = await ask(self._session.fleet, address, "server")
+        if view.info:
+            return view
+        [links] = await self._session.fleet.pipeline(address, [LINKS])
+        return replace(view, info={"run_id": run_id_from(links)})
 
     async def _scan(self, view: NodeView) -> int:
         """Returns the position that it has reached."""

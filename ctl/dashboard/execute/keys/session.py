@@ -11,6 +11,7 @@ from typing import Any
 import trio
 
 from ctl.dashboard.execute.keys.connection import BoundedConnection, checked
+from ctl.dashboard.execute.keys.without_info import with_databases
 from ctl.dashboard.plan.key_edits import Command
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet
@@ -37,6 +38,10 @@ class Session:
         self._refreshed = False
         self._connections: dict[Address, BoundedConnection] = {}
 
+    @classmethod
+    async def start(cls, fleet: Fleet, snapshot: ClusterSnapshot, db: int) -> Session:
+        return cls(fleet, await with_databases(fleet, snapshot, db, PATIENCE_S), db)
+
     @property
     def received_bytes(self) -> int:
         return sum(each.received_bytes for each in self._connections.values())
@@ -61,7 +66,8 @@ class Session:
         self._refreshed = True
         seeds = [member.address for member in self.snapshot.members if member.address]
         pin = Pin(frozenset(node for view in self.snapshot.views if view.owners() for node in view.by_id))
-        self.snapshot = await gather(self.fleet, pinned(seeds, pin), patience_s=PATIENCE_S)
+        snapshot = await gather(self.fleet, pinned(seeds, pin), patience_s=PATIENCE_S)
+        self.snapshot = await with_databases(self.fleet, snapshot, self.db, PATIENCE_S)
         return True
 
     def slot_of(self, name: bytes) -> int:

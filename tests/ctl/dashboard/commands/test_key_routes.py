@@ -51,7 +51,7 @@ class Page:
         self.node = cluster.primary_of("k")
 
     def _fleet(self) -> Fleet:
-        return Fleet(self._credentials, timeout_s=TIMEOUT_S)
+        return Fleet(self._credentials, timeout_s=TIMEOUT_S, needs_info=False)
 
     async def _snapshot(self) -> ClusterSnapshot:
         async with self._fleet() as fleet:
@@ -159,6 +159,51 @@ def test_keys_are_found_by_pattern_and_type(page: Page) -> None:
     assert page.search(pattern=r"\xff*")[0] == {r"\xff\x00"}
     assert page.search(pattern="<b>")[0] == {"<b>"}
     assert not page.search(pattern="<b>", type="hash")[0]
+
+
+def test_a_search_is_read_as_a_name_too(ours: Page) -> None:
+    model = rb"App\Models\User"
+    for name in (b"user[1]", b"user1", b"list[", b"dir\\", rb"C:\x64", model):
+        ours.cluster.primary_of(name).call("SET", name, 1)
+        ours.call("HSET k", name, 1)
+        ours.call("SADD {k}set", name)
+    for typed, names in {
+        "user[1]": [b"user1", b"user[1]"],
+        r"user\[1\]": [b"user[1]"],
+        "list[": [b"list["],
+        "dir\\": [b"dir\\"],
+        r"C:\x64": [rb"C:\x64"],
+        **{each: [model] for each in (model.decode(), escape(model), r"App\Models\*", r"*\User")},
+    }.items():
+        expected = list(map(escape, names))
+        assert sorted(ours.search(pattern=typed)[0]) == expected
+        for key in ("k", "{k}set"):
+            assert sorted(row["element"] for row in ours.elements(key=key, match=typed)) == expected
+
+
+def without_dangerous(cluster: Cluster) -> Page:
+    for node in cluster.nodes:
+        node.call("ACL", "SETUSER", "app", "on", ">app", "~*", "+@all", "-@dangerous")
+    return Page(cluster, "app")
+
+
+def test_a_user_without_info_lists_reads_and_edits(page: Page) -> None:
+    names, user = page.fill(), without_dangerous(page.cluster)
+    found, last = user.search()
+    assert (found, last["databases"]) == (names, {0: len(names)})
+    page.call("SADD k", *names)
+    assert {name for [name] in user.rows()} == names
+    user.edit("remove")
+    assert page.call("SCARD k") == len(names) - 1
+
+
+def test_a_user_without_info_finds_unsharded_databases(ours: Page) -> None:
+    with redis.Redis("127.0.0.1", port=ours.cluster.proxy_port, db=3) as client:
+        client.mset({"a": 1, "b": 2})
+    user = without_dangerous(ours.cluster)
+    found, last = user.search(db="3")
+    assert (found, last["missing"], last["databases"]) == ({"a", "b"}, [], {3: 2})
+    assert user.ask("read", db="3", key="a")["slot"] == database_slot(3)
 
 
 def test_a_rare_pattern_returns_with_its_progress(ours: Page, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -64,6 +64,20 @@ def status_of(browser: Any, route: str, kind: str = "application/json") -> Any:
     return browser.run(f"return fetch(arguments[0], {request}).then((r) => r.status)", f"keys/{route}", kind)
 
 
+def test_a_user_without_info_gets_keys_but_no_figures(browser: Any, dashboard: Callable[..., str]) -> None:
+    with Cluster(shards=1, replicas=1, config={"cluster-node-timeout": 120_000}) as pair:
+        for node in pair.nodes:
+            node.call("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", "-@dangerous")
+        pair.primary_of("user[1]").call("SET", "user[1]", "Ada")
+        browser.look(width=1300, height=900)
+        browser.open(dashboard(pair.url, "--show-values", "--user", "app", "--password", "pw"))
+        browser.shows("body", "unchecked", "may not run INFO", "replica")
+        for claim in ("no problems", "link down", "ops/s"):
+            assert claim not in browser.text("body")
+        browser.click("Keys", "a")
+        browser.shows("#key-names", "user[1]")
+
+
 def test_allowing_changes_shows_no_keys(cluster: Cluster, data: Any, browser: Any, start: Any) -> None:
     data.set("user:1", "secret")
     browser.open(start("--allow-changes"))
