@@ -38,7 +38,7 @@ from ctl.execute.settings import current_settings
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.loss_watch import LossWatch
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove, open_slots
-from ctl.execute.slots.slot_move import MoveRoute, agreed
+from ctl.execute.slots.slot_move import Leftovers, MoveRoute, agreed
 from ctl.execute.slots.targets import require_begun
 from ctl.execute.successors import CompareReplica, SuccessorCheck, successors
 from ctl.execute.upgrade import revive
@@ -338,6 +338,7 @@ class ChangeRunner:
         self._settings = found.settings if found else {}
         self._users = found.users if found else {}
         self.losses = LossWatch(context, journal, found.sent if found else ())
+        self._leftovers = Leftovers({**found.leftovers} if found else {}, journal.leftovers)
         self._has_old_journal = bool(found and found.path)
         self._begun_earlier = frozenset(self._begun)
         self._undone: set[int] = set()
@@ -445,7 +446,9 @@ class ChangeRunner:
             self._meter.expect(self._movers(backward=backward).left(await self._context.look(), moves))
 
     def _movers(self, *, backward: bool) -> MoverSelector:
-        return MoverSelector(self._context, self._meter, resumed=self._resumed, backward=backward)
+        return MoverSelector(
+            self._context, self._meter, self._leftovers, resumed=self._resumed, backward=backward
+        )
 
     async def _stage(self, group: Sequence[tuple[int, Step]], *, backward: bool) -> None:
         """Runs a group of moves, or one other step."""

@@ -7,6 +7,7 @@ Each line is a JSON document, written and fsync'd before the action that it name
     {"kind": "slots", "step": 3, "slots": […]}      before a group of slots is opened
     {"kind": "sent", "group": {…}}                  likewise, if it has keys; see `SentGroup`
     {"kind": "lost", "takers": […]}                 these receivers' loss of keys is reported
+    {"kind": "leftovers", "id": …, "slots": […]}    after a MIGRATE got no answer; see `slot_move.Leftovers`
     {"kind": "users", "step": 3, "own": {…}, …}     before a command restarts a node; see `FormerUsers`
     {"kind": "settings", "step": 3, "values": …}    likewise; again without values once the check has passed
     {"kind": "done", "step": 3}                     all nodes agree on the step's result
@@ -41,6 +42,7 @@ from ctl.errors import CtlError
 from ctl.execute.local.cluster import JOURNALS, LocalCluster
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
+from gossip.slots import SlotSet
 
 if TYPE_CHECKING:
     from ctl.plan.change import Change
@@ -134,6 +136,7 @@ class UnfinishedChange:
     settings: Mapping[int, FormerSettings] = field(default_factory=dict)
     sent: Sequence[SentGroup] = ()
     atomic: bool = True
+    leftovers: Mapping[str, SlotSet] = field(default_factory=dict)
 
     @property
     def rests(self) -> bool:
@@ -201,6 +204,9 @@ class Journal:
 
     def sent(self, group: SentGroup) -> None:
         self._write({"kind": "sent", "group": group._asdict()})
+
+    def leftovers(self, replication_id: str, slots: Iterable[int]) -> None:
+        self._write({"kind": "leftovers", "id": replication_id, "slots": list(slots)})
 
     def lost(self, takers: Iterable[str]) -> None:
         self._write({"kind": "lost", "takers": list(takers)})
@@ -326,6 +332,7 @@ def read(path: Path) -> UnfinishedChange | None:
             settings=_settings(rest),
             sent=_sent(rest),
             atomic=head.get("atomic") is not False,
+            leftovers=_leftovers(rest),
         )
     except FileNotFoundError:
         return None
@@ -349,6 +356,14 @@ def _still_done(records: Iterable[Mapping[str, Json]]) -> frozenset[int]:
         elif reached := _numbers([record], "begin"):
             done &= frozenset(range(min(reached)))
     return done
+
+
+def _leftovers(records: Iterable[Mapping[str, Any]]) -> dict[str, SlotSet]:
+    found: dict[str, SlotSet] = {}
+    for record in records:
+        if record["kind"] == "leftovers":
+            found[record["id"]] = found.get(record["id"], SlotSet()) | SlotSet(record["slots"])
+    return found
 
 
 def _sent(records: Iterable[Mapping[str, Any]]) -> tuple[SentGroup, ...]:

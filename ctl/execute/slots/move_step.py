@@ -31,6 +31,7 @@ from ctl.execute.slots.receivers import UnsavedMoves, relies_on_snapshots, repea
 from ctl.execute.slots.slot_move import (
     GROUP_SLOTS,
     KeyMover,
+    Leftovers,
     MovedKeys,
     MoveRoute,
     agreed,
@@ -126,7 +127,10 @@ class MoverSelector:
     `resumed`: a ctl was stopped in the middle of these moves. `backward`: the moves are being undone.
     """
 
-    def __init__(self, context: ChangeContext, meter: MoveMeter, *, resumed: bool, backward: bool) -> None:
+    def __init__(
+        self, context: ChangeContext, meter: MoveMeter, leftovers: Leftovers, *, resumed: bool, backward: bool
+    ) -> None:
+        self._leftovers = leftovers
         self._context = context
         self._meter = meter
         self._resumed = resumed
@@ -155,6 +159,7 @@ class MoverSelector:
                 on_moved,
                 check_lock=context.check_lock,
                 watch=None if context.ignore_maxmemory else EvictionWatch(context.fleet),
+                leftovers=self._leftovers,
             )
 
         mover = mover_for(self._meter.add)
@@ -308,7 +313,7 @@ class MoverSelector:
                 counts = await count_keys(self._context.fleet, route.source, SlotSet(group))
                 with trio.CancelScope(shield=True):
                     await on_group(route, group, counts)
-                    await mover.move(route, group, resumed=True)
+                    await mover.move(route, group)
         return opened - returning
 
     async def _returning(self, source: Member, target: Member) -> SlotSet:

@@ -27,7 +27,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeAlias
 
@@ -35,13 +35,12 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.databases import filled_databases, require_database, require_databases
-from ctl.execute.dump_batches import watched_dumps
-from ctl.execute.duplicate_keys import asking
+from ctl.execute.duplicate_keys import compare
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet, concurrently
 from ctl.execute.gather import ask, gather_only, pause_after, refused
 from ctl.execute.slots.eviction_watch import EvictionWatch, SizedKey
 from ctl.plan.steps import first_unmet
-from ctl.snapshot import Address, ClusterSnapshot, NodeView
+from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_info
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, ReplyError
@@ -116,6 +115,27 @@ Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
 """Keys by database and slot."""
 
 
+@dataclass(frozen=True, slots=True)
+class Leftovers:
+    """The slots in which a MIGRATE got no answer from its target, by the source's replication ID.
+
+    The target may have stored keys that the source went on serving, and no client can have used those copies.
+    That holds only while the ID stays: a restart or a failover may bring back keys that had left the source.
+    `record` keeps an entry for a later run.
+    """
+
+    slots: dict[str, SlotSet] = field(default_factory=dict)
+    record: Callable[[str, Sequence[int]], None] = lambda _id, _slots: None
+
+    def of(self, replication_id: str) -> SlotSet:
+        return self.slots.get(replication_id, SlotSet())
+
+    def add(self, replication_id: str, slots: Sequence[int]) -> None:
+        if replication_id and SlotSet(slots) - self.of(replication_id):
+            self.record(replication_id, slots)
+            self.slots[replication_id] = self.of(replication_id) | SlotSet(slots)
+
+
 class KeyConflictError(CtlError):
     """A key exists on both source and target for an unknown reason, and its `values` may differ."""
 
@@ -123,7 +143,7 @@ class KeyConflictError(CtlError):
         super().__init__(
             f"key {key!r} of slot {slot}{of_database(db)} is on {route.source} and on {route.target}, "
             f"with {values}",
-            "Neither was touched. `ctl cluster fix` shows both and asks.",
+            "Neither was touched. `ctl cluster fix` shows both, and its --keep chooses one.",
         )
         self.slot = slot
         self.key = key
@@ -176,8 +196,10 @@ class KeyMover:
         *,
         check_lock: Callable[[], None],
         watch: EvictionWatch | None = None,
+        leftovers: Leftovers | None = None,
     ) -> None:
         self._fleet = fleet
+        self._leftovers = leftovers or Leftovers()
         self._primaries = tuple(primaries)
         self._auth = auth_args(credentials)
         self._on_moved = on_moved
@@ -189,21 +211,20 @@ class KeyMover:
         self._propagates_setslot: set[Address] = set()  # nodes on which SETSLOT may wait for replicas
         self._waits_if_asked: set[Address] = set()  # those on which it does so only with a TIMEOUT
 
-    async def move(
-        self, route: MoveRoute, slots: Sequence[int], *, resumed: bool = False, key_bytes: float = 0
-    ) -> None:
-        """Moves `slots` (a few dozen) completely. `resumed`: an earlier move of them by ctl was interrupted.
+    async def move(self, route: MoveRoute, slots: Sequence[int], *, key_bytes: float = 0) -> None:
+        """Moves `slots` (a few dozen) completely.
 
         `key_bytes` is the assumed size of keys that are not measured. Slots that the target already owns are
         only announced to the other nodes. Raises CtlError, KeyConflictError or UnreachableError; the slots in
         progress then stay open, and moving them again finishes them.
         """
         try:
-            ours, done = await self._sort(route, slots)
+            source, target = await self._acquainted(route)
+            ours, done = self._sort(route, slots, source, target)
             if ours:
                 await require_databases(self._fleet, route.source, route.target)
                 await self._open(route, ours)
-                await self._carry(route, ours, resumed=resumed, key_bytes=key_bytes)
+                await self._carry(route, ours, source, key_bytes)
             await self._close(route, [*ours, *done])
         except LinkError as error:
             raise UnreachableError(
@@ -211,9 +232,10 @@ class KeyMover:
             ) from error
         self._on_moved(MovedKeys(slots=len(slots)))
 
-    async def _sort(self, route: MoveRoute, slots: Sequence[int]) -> tuple[list[int], list[int]]:
+    def _sort(
+        self, route: MoveRoute, slots: Sequence[int], source: NodeView, target: NodeView
+    ) -> tuple[list[int], list[int]]:
         """The slots that the source still owns and those that the target already owns, by their own views."""
-        source, target = await self._acquainted(route)
         if source.info.get("server_name") == "shoal":
             self._in_slices.add(route.source)
         for view in (source, target):
@@ -256,12 +278,13 @@ class KeyMover:
         await self._setslot(route.source, [(slot, "MIGRATING", route.target_id) for slot in slots])
 
     async def _carry(
-        self, route: MoveRoute, slots: Sequence[int], *, resumed: bool, key_bytes: float
+        self, route: MoveRoute, slots: Sequence[int], source: NodeView, key_bytes: float
     ) -> None:
-        """Migrates keys until the source has none in `slots`."""
+        """Migrates keys until the source has none in `slots`. `source` is its view before the move."""
         left = list(slots)
         fruitless = 0
-        own_copies = resumed
+        [info] = await self._fleet.pipeline(route.source, [("INFO", "replication")])
+        replication_id = parse_info(info.decode() if isinstance(info, bytes) else "").get("master_replid", "")
         while True:
             listed = await self._listed(route.source, left)
             left = sorted({slot for _, slot in listed})
@@ -269,9 +292,11 @@ class KeyMover:
                 return
             for db in {db for db, _ in listed}:  # a client may have started to use another database
                 await require_database(self._fleet, route.source, route.target, db)
+            own_copies = self._leftovers.of(replication_id)
             errors, moved = await self._send_listed(route, listed, key_bytes, own_copies)
-            # An interrupted MIGRATE may have left copies on the target that are older than the source's.
-            own_copies = own_copies or any(error.code == "IOERR" for error in errors)
+            if any(error.code == "IOERR" for error in errors):
+                # A slot that was already open may have had duplicates before.
+                self._leftovers.add(replication_id, [s for s in left if s not in source.myself.migrating])
             fruitless = 0 if moved else fruitless + 1
             if errors and fruitless > FRUITLESS_MAX:
                 raise refused(route.source, f"to migrate to {route.reach}", errors[0])
@@ -298,7 +323,7 @@ class KeyMover:
         return listed
 
     async def _send_listed(
-        self, route: MoveRoute, listed: Listed, key_bytes: float, own_copies: bool
+        self, route: MoveRoute, listed: Listed, key_bytes: float, own_copies: SlotSet
     ) -> tuple[list[ReplyError], int]:
         """Like `_send`, in portions that the target has room for. It stops after one with errors."""
         watch = self._watch if self._watch and await self._watch.evicts(route.target) else None
@@ -343,7 +368,7 @@ class KeyMover:
         return sizes
 
     async def _send(
-        self, route: MoveRoute, batches: Sequence[MigrateBatch], own_copies: bool
+        self, route: MoveRoute, batches: Sequence[MigrateBatch], own_copies: SlotSet
     ) -> tuple[list[ReplyError], int]:
         """Sends all batches; returns the transient errors and the number of keys moved."""
         errors: list[ReplyError] = []
@@ -372,7 +397,7 @@ class KeyMover:
         return errors, count
 
     async def _send_pipeline(
-        self, route: MoveRoute, pipeline: Sequence[MigrateBatch], own_copies: bool, lane: int
+        self, route: MoveRoute, pipeline: Sequence[MigrateBatch], own_copies: SlotSet, lane: int
     ) -> tuple[list[ReplyError], int]:
         self._check_lock()
         replies = await self._fleet.pipeline(
@@ -386,7 +411,7 @@ class KeyMover:
         count = 0
         for batch, reply in zip(pipeline, replies, strict=True):
             if isinstance(reply, ReplyError) and "BUSYKEY" in reply.text:
-                await self._collided(route, batch, own_copies=own_copies)
+                await self._collided(route, batch, own_copies=batch.slot in own_copies)
             elif isinstance(reply, ReplyError):
                 errors.append(_passing(route, reply))
                 continue
@@ -401,42 +426,38 @@ class KeyMover:
     async def _collided(self, route: MoveRoute, batch: MigrateBatch, *, own_copies: bool) -> None:
         """Handles a batch of which the target already has some keys.
 
-        The source serves a key for as long as it has it. So a copy on the target should be the leftover of a
-        MIGRATE that was interrupted after the target stored it. The copy is replaced if that is known
-        (`own_copies`) or both values are equal; otherwise the operator has to decide.
+        Its copy is replaced if it is equal, or known to be a leftover (`own_copies`, see `Leftovers`).
+        Otherwise a client may have written it, and the operator has to decide.
         """
-        if not own_copies:
-            for key in batch.keys:
-                if values := await self._conflict(route, key, batch.db):
-                    raise KeyConflictError(route, batch.slot, key, batch.db, values)
+        if own_copies:
+            await self._resend(route, batch, "REPLACE")
+            return
+        nodes = {route.source_id: route.source, route.target_id: route.target}
+        probes = [("TYPE", key) for key in batch.keys]
+        kinds = await self._fleet.pipeline(route.source, probes, db=batch.db)
+        for key, kind in zip(batch.keys, kinds, strict=True):
+            if isinstance(kind, ReplyError) and kind.code == "ASK":  # MIGRATE has moved it
+                continue
+            found = await compare(
+                self._fleet, batch.slot, key, nodes, db=batch.db, spare_room=self._watch is not None
+            )
+            options = ["REPLACE"] if found.same else []
+            if not await self._resend(route, replace(batch, keys=[key]), *options):
+                values = "values too large to compare" if found.lacks_room else "different values"
+                raise KeyConflictError(route, batch.slot, key, batch.db, values)
+
+    async def _resend(self, route: MoveRoute, batch: MigrateBatch, *options: str) -> bool:
+        """False if the target refuses a key that it has. After a transient error, keys are listed again."""
         self._check_lock()
         try:
             await self._fleet.call(
-                route.source,
-                *self._migrate(route, batch, "REPLACE"),
-                timeout_s=CALL_TIMEOUT_S,
-                db=batch.db,
+                route.source, *self._migrate(route, batch, *options), timeout_s=CALL_TIMEOUT_S, db=batch.db
             )
         except ReplyError as error:
+            if "BUSYKEY" in error.text:
+                return False
             _passing(route, error)
-
-    async def _conflict(self, route: MoveRoute, key: bytes, db: int) -> str:
-        """Describes the key's two values, unless they are equal or only one exists."""
-        payloads: list[bytes] = []
-        for node in (route.source, route.target):
-            ask = partial(asking, self._fleet, node, db=db)
-            async with watched_dumps(node, ask, db, [key] if self._watch else []) as plan:
-                if plan.oversized:
-                    continue
-                [payload] = await ask([("DUMP", key)])
-            if isinstance(payload, ReplyError) and payload.code != "ASK":
-                raise refused(node, "DUMP", payload)
-            if not isinstance(payload, bytes):  # MIGRATE has moved the batch's other keys
-                return ""
-            payloads.append(payload)
-        if len(payloads) < 2:
-            return "values too large to compare"
-        return "" if payloads[0] == payloads[1] else "different values"
+        return True
 
     async def _close(self, route: MoveRoute, slots: Sequence[int]) -> None:
         """SETSLOT NODE on target, source, others. One route at a time, or two targets take the same epoch."""

@@ -8,8 +8,10 @@ from typing import Any
 import pytest
 
 from ctl.commands.apply import read_plan
+from ctl.execute.fleet import Fleet
 from ctl.execute.journal import Journal, journals_of
 from gossip.slots import key_slot
+from node.resp.client import ReplyError
 from programs import program
 from small_clusters import Create, half_move, send
 from waiting import wait_until
@@ -56,6 +58,55 @@ def test_a_slot_that_is_half_moved_back_keeps_its_keys(ctl: Any, create: Create,
     half_move(port, port + 1)
     ctl(verb, "--yes")
     assert send(port + (verb == "rollback"), "GET a") == "kept"
+
+
+@pytest.mark.parametrize("verb", ["resume", "rollback"])
+def test_a_write_on_the_target_outlives_a_source_that_has_the_key_again(
+    ctl: Any, create: Create, verb: str
+) -> None:
+    port = create(2, 0, "--node-option=save=", "--node-option=enable-debug-command=yes")
+    source = port + 1
+    killed(ctl, f"reshard --from {source} --to {port} --slot {SLOT}", "begin 0")
+    send(source, "SAVE")
+    half_move(source, port)
+    send(port, "ASKING", "SET a newer")
+    send(source, "DEBUG RELOAD NOSAVE")
+    assert "with different values" in ctl(verb, "--yes", status=1)
+    assert (send(source, "GET a"), send(port, "ASKING", "GET a")) == ("kept", "newer")
+    ctl("fix", "--keep", "target", "--yes", "--patience", "0")
+    ctl(verb, "--yes")
+    assert send(port + (verb == "rollback"), "GET a") == "newer"
+
+
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_resume_compares_members_and_expiry_times(ctl: Any, create: Create, server: str) -> None:
+    """The payloads of equal sets differ between nodes, and a payload has no TTL."""
+    port = create(2, 0, "--server", server if server == "shoal" else program(server))
+    send(port + 1, "DEL a", "SADD a " + " ".join(f"m{number}" for number in range(600)))
+    half_move(port + 1, port, "COPY")
+    send(port, "ASKING", "EXPIRE a 3600")
+    assert "with different values" in ctl("resume", status=1)
+    send(port, "ASKING", "PERSIST a")
+    ctl("resume")
+    assert send(port, "SCARD a") == 600
+
+
+def test_resume_replaces_the_leftover_of_an_unanswered_migrate(ctl: Any, create: Create) -> None:
+    port, pipeline = create(2, 0), Fleet.pipeline
+
+    async def unanswered(fleet: Fleet, node: Any, commands: Any, **options: Any) -> Any:
+        if not any(command[0] == "MIGRATE" for command in commands):
+            return await pipeline(fleet, node, commands, **options)
+        half_move(port + 1, port, "COPY")
+        return [ReplyError("IOERR error or timeout reading to target instance")]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Fleet, "pipeline", unanswered)
+        patch.setattr("ctl.execute.slots.slot_move.FRUITLESS_MAX", 0)
+        assert "IOERR" in ctl(*f"reshard --to {port} --slot {SLOT} --no-atomic --yes".split(), status=1)
+    send(port + 1, "SET a newer")
+    ctl("resume")
+    assert send(port, "GET a") == "newer"
 
 
 def test_resume_repeats_what_a_rollback_has_undone(ctl: Any, create: Create) -> None:

@@ -106,7 +106,7 @@ class Operator:
         loses = Effects.LOSES in self.deployment.effects
         fix = ("fix", "--yes", *(("--keep", "target") if loses else ()))
         if unfinished:
-            self._insist("resume", "--yes")
+            wait_until(self._resume, "ctl resume succeeds", timeout_s=RESUME_S, not_yet=CtlFailedError)
         if has_autopilot:
             self.autopilot.settle()
         if unfinished:
@@ -115,6 +115,15 @@ class Operator:
         self.deployment.cluster.settle()
         if loses and not self.deployment.setup.aof:  # an old RDB may have keys of slots that have moved
             self._insist(*fix)
+
+    def _resume(self) -> str:
+        """Of a key on both ends of a move, keeps the value that clients see."""
+        try:
+            return self.ctl("resume", "--yes")
+        except CtlFailedError as error:
+            if "with different values" in str(error):
+                self.ctl("fix", "--yes", "--keep", "source")
+            raise
 
     def _insist(self, *arguments: str) -> None:
         """ctl may refuse while the nodes are still recovering from a fault."""

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
+from ctl.execute.slots.slot_move import Leftovers
 from ctl.plan.change import Move, Roster
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
@@ -30,7 +31,9 @@ async def test_only_a_few_of_many_moves_run_at_once(
     )
     moves = [NumberedMove(n, Move(f"source {n}", f"target {n % targets}", SlotSet([n]))) for n in range(40)]
     done: list[int] = []
-    movers = MoverSelector(context, MoveMeter(40, None, None, lambda _: None), resumed=False, backward=False)
+    movers = MoverSelector(
+        context, MoveMeter(40, None, None, lambda _: None), Leftovers(), resumed=False, backward=False
+    )
     await movers.run(moves, lambda *_: None, done.append)
     assert sorted(done) == list(range(40))
     assert trio.current_time() == 40 / at_once

@@ -12,6 +12,7 @@ from ctl.execute.slots import slot_move
 from ctl.execute.slots.slot_move import (
     KeyConflictError,
     KeyMover,
+    Leftovers,
     MigrateBatch,
     MovedKeys,
     MoveRoute,
@@ -19,7 +20,8 @@ from ctl.execute.slots.slot_move import (
     groups,
     route_between,
 )
-from ctl.snapshot import Address
+from ctl.snapshot import Address, parse_info
+from gossip.slots import SlotSet
 from node.resp.client import ReplyError
 
 SLOTS = [100, 101, 102]
@@ -96,7 +98,7 @@ async def test_a_large_key_is_a_batch_of_its_own(three: Any, monkeypatch: pytest
     assert [each.keys for each in reports if each.size_bytes > 200_000] == [1]
 
 
-async def test_a_copy_left_by_an_interrupted_move_is_replaced_on_resume(three: Any) -> None:
+async def test_a_different_copy_is_replaced_only_if_it_is_a_known_leftover(three: Any) -> None:
     """Between the target's answer and the deletion at the source, the key is on both sides."""
     route, nodes = await ends(three)
     slot = SLOTS[0]
@@ -109,13 +111,15 @@ async def test_a_copy_left_by_an_interrupted_move_is_replaced_on_resume(three: A
     await three.call(route.source, "SET", second, "newer")
     keys[second] = b"newer"
     async with Fleet(Credentials()) as fleet:
-        mover = KeyMover(fleet, nodes, Credentials(), check_lock=unlocked)
+        leftovers = Leftovers({"before a restart": SlotSet([slot])})
+        mover = KeyMover(fleet, nodes, Credentials(), check_lock=unlocked, leftovers=leftovers)
         with pytest.raises(KeyConflictError, match="with different values") as caught:
             await mover.move(route, [slot])
         assert caught.value.key == second
         # Neither was changed.
         assert await three.values(route.source, {second: b""}) == {second: b"newer"}
-        await mover.move(route, [slot], resumed=True)
+        leftovers.add(parse_info((await three.call(route.source, "INFO")).decode())["master_replid"], [slot])
+        await mover.move(route, [slot])
     assert await three.values(route.target, keys) == keys
 
 
@@ -192,7 +196,7 @@ async def test_a_shoal_source_is_not_measured_and_migrates_on_several_lanes(ours
     listed = {
         (db, slot): [b"%d:%d" % (slot, number) for number in range(3)] for db in (0, 2) for slot in range(3)
     }
-    assert await mover._send_listed(route, listed, 70.0, own_copies=False) == ([], 18)
+    assert await mover._send_listed(route, listed, 70.0, own_copies=SlotSet()) == ([], 18)
     migrated = [lane for lane, name in fleet.sent if name == "MIGRATE"]
     assert len(migrated) == 6
     assert set(migrated) == (set(range(slot_move.LANES)) if ours else {0})
