@@ -126,7 +126,8 @@ class ClusterTarget:
     @property
     def startable(self) -> list[Address]:
         """The nodes that `ctl cluster start` can start."""
-        return self.local.addresses if self.local else []
+        local = self.local
+        return [local.address(node) for node in local.nodes if local.has_files(node)] if local else []
 
 
 def json_option(function: Decorated) -> Decorated:

@@ -335,9 +335,12 @@ def _reject_local_options(ctx: click.Context, directives: list[str]) -> None:
     if given or directives:
         option = f"--{given[0].replace('_', '-')}" if given else "directives after --"
         option = "--dir" if option == "--directory" else option
+        settings = " ".join(map(" ".join, durable_directives(ctx.params["replicas"]).items()))
         raise UsageError(
             f"{option} is for nodes that create starts",
-            "Nodes that are given by address are already running.",
+            f"Leave it out, then run `ctl cluster set-config {settings}`."
+            if option == "--durable"
+            else "Nodes that are given by address are already running.",
         )
 
 

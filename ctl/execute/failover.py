@@ -47,6 +47,7 @@ LOOK_EVERY_S = 0.02
 # A replica replies this if its primary has failed, but also if it briefly has no bus link to it.
 NO_LINK = "Master is down or failed"
 IS_PRIMARY = "You should send CLUSTER FAILOVER to a"
+NO_WRITE = "no write has gone through yet"
 UNDONE = "the other nodes have undone the takeover by"
 MORE_REPLICAS = "Writes need more replicas. `ctl cluster add-node --replica` adds one."
 WHY_UNDONE = "redis-server counted the votes of its last election"
@@ -191,8 +192,13 @@ async def run_failover(
                 report = await _promote(failover, fleet, probe, observers, progress, limit)
                 nursery.cancel_scope.cancel()
     except trio.TooSlowError:
+        text = f"not done after {timeout_s:g} s: {last_step}"
+        if last_step == NO_WRITE:
+            require_other_shards(failover, await gather_only(fleet, observers, "replication"))
+            text = f"{failover.replica.name} is a primary now, but after {timeout_s:g} s {NO_WRITE}"
+            text += f" ({', '.join(sorted(probe.errors))})" if probe.errors else ""
         raise CtlError(
-            f"not done after {timeout_s:g} s: {last_step}",
+            text,
             MORE_REPLICAS
             if "NOREPLICAS" in probe.errors
             else "The replica's log may say more: `ctl cluster logs`.",
@@ -235,7 +241,7 @@ async def _promote(
             failover, await gather_only(fleet, observers, "replication")
         ):
             raise CtlError(f"{replica} is a primary now, but refuses writes", MORE_REPLICAS)
-        progress("no write has gone through yet")
+        progress(NO_WRITE)
         while True:
             with trio.move_on_after(math.inf if failover.mode == "graceful" else OTHER_SHARDS_S):
                 await probe.wrote_since(promoted)

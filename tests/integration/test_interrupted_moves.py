@@ -6,6 +6,7 @@ else has heard of. Then the new owner gets the slot, and nodes are killed and st
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
@@ -115,6 +116,12 @@ class Shards:
             return {key: value for key in KEYS if (value := client.get(key))}
 
 
+def assert_no_problems(ctl: Callable[..., str], address: str) -> None:
+    """Apart from the failovers that these tests forbid."""
+    findings = json.loads(ctl("check", "--json", address, status=1))["findings"]
+    assert [each["code"] for each in findings if each["severity"] != "info"] == ["no-failover"]
+
+
 @pytest.fixture
 def shards(new_cluster: Callable[..., Cluster]) -> Shards:
     return Shards(new_cluster(3, CONFIG, replicas=1))
@@ -127,7 +134,7 @@ def test_the_new_owner_insists_after_a_restart(shards: Shards, who: str, ctl: Ca
     shards.restart(killed)
     shards.wait_for_owner(shards.b)
     assert shards.found() == dict.fromkeys(KEYS, "old")
-    assert "no problems found" in ctl("check", shards.a.address)
+    assert_no_problems(ctl, shards.a.address)
 
 
 def test_the_successor_of_the_new_owner_keeps_its_claim(shards: Shards) -> None:
@@ -155,7 +162,7 @@ def test_a_slot_that_moved_at_one_go_stays_with_what_was_written_since(
     address = shards.a.address
     assert f"{address} holds {len(KEYS)} keys in 1 slot" in ctl("check", address, status=1)
     ctl("fix", "--addr", address, "--yes", "--keep", "target")
-    assert "no problems found" in ctl("check", address)
+    assert_no_problems(ctl, address)
     assert shards.found() == expected
 
 
@@ -173,7 +180,7 @@ def test_keys_that_a_claim_left_behind_are_found_and_brought_back(
     shards.cluster.settle()
     assert f"holds {len(KEYS)} keys" in ctl("check", address, status=1)
     ctl("fix", "--addr", address, "--yes")
-    assert "no problems found" in ctl("check", address)
+    assert_no_problems(ctl, address)
     assert shards.found() == dict.fromkeys(KEYS, "old")
 
 
@@ -184,7 +191,7 @@ def test_a_successor_takes_an_imported_slot_whose_keys_it_has(
     shards.wait_for_link(shards.b)
     shards.wait_for_owner(shards.of_b)
     assert shards.found() == dict.fromkeys(KEYS, "old")
-    assert "no problems found" in ctl("check", shards.a.address)
+    assert_no_problems(ctl, shards.a.address)
 
 
 def test_a_replaced_primary_that_keeps_a_slot_becomes_a_shard_of_its_own(

@@ -202,7 +202,7 @@ def barred_failovers(inspection: Inspection) -> Iterator[Finding]:
 
     if barred := list(filter(is_barred, inspection.snapshot.slot_owners)):
         yield Finding(
-            "info",
+            "warning",
             "no-failover",
             f"no replica may take over from {names(barred)}",
             "With cluster-replica-no-failover, a failed primary's slots are unavailable until you act.",

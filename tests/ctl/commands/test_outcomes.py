@@ -113,14 +113,28 @@ def test_a_takeover_names_the_shard_that_is_still_down(
 ) -> None:
     monkeypatch.setattr("ctl.execute.failover.OTHER_SHARDS_S", 0.1)
     port = create(6, 1, "--node-option=cluster-replica-no-failover=yes")
-    findings = ctl.json("check", status=None)["findings"]
-    assert ("no-failover", "info") in [(each["code"], each["severity"]) for each in findings]
+    findings = ctl.json("check", status=1)["findings"]
+    assert ("no-failover", "warning") in [(each["code"], each["severity"]) for each in findings]
     ctl("stop", *map(str, range(port, port + 3)))
     ctl("call", "CONFIG", "SET", "cluster-node-timeout", "1000", status=1)
     for replica in range(port + 3, port + 6):
         wait_until(lambda at=replica: send(at, "CLUSTER NODES").count("master,fail") == 3, "all are lost")
     for primary in (port, port + 1):
         assert "the cluster is still down" in ctl("failover", str(primary), "--takeover", "--yes", status=1)
+    ctl("failover", str(port + 2), "--takeover", "--yes")
+
+
+def test_check_suggests_no_start_of_a_node_without_files(ctl: Any, create: Create) -> None:
+    replica = str(create(2, 1) + 1)
+    ctl("stop", replica)
+    assert f"start {replica}" in ctl("check", "--json", status=1)
+    (ctl.directory / replica).rename(ctl.directory.parent / "lost")
+    assert f"start {replica}" not in ctl("check", "--json", status=1)
+
+
+def test_create_says_how_running_nodes_become_durable(ctl: Any, free_port: Callable[[], int]) -> None:
+    said = ctl("create", f"127.0.0.1:{free_port()}", "--durable", status=2)
+    assert "set-config min-replicas-to-acknowledge 1 appendonly yes appendfsync always" in said
 
 
 def test_an_empty_plan_replaces_an_older_one(ctl: Any, create: Create, tmp_path: Path) -> None:

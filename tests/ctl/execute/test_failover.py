@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -104,3 +106,26 @@ async def test_other_refusals_are_reported_immediately(planned: Failover) -> Non
 async def test_a_missing_replica_is_reported_immediately(planned: Failover) -> None:
     with pytest.raises(UnreachableError, match="closed the connection"):
         await command(planned, Replica(ConnectionLost("10.0.0.4:7003", "closed the connection")))
+
+
+@pytest.mark.parametrize(
+    ("is_down", "text"), [(True, "the cluster is still down: 10.0.0.3"), (False, "after 2 s no write")]
+)
+async def test_a_timeout_after_the_promotion_says_that_it_has_happened(
+    clusters: Any,
+    planned: Failover,
+    monkeypatch: pytest.MonkeyPatch,
+    autojump_clock: object,
+    is_down: bool,
+    text: str,
+) -> None:
+    specs = clusters.three_shards()[1:]
+    specs[1].answers = not is_down
+    specs[2] = clusters.node("x", "10.0.0.4", "0-5460", epoch=4, info={"cluster_state": "fail"})
+    after = clusters.build(*specs, edit={(each.name, "c"): {"flags": {"fail"}} for each in specs if is_down})
+    monkeypatch.setattr(failover, "gather_only", AsyncMock(return_value=after))
+    monkeypatch.setattr(failover, "_take_over", AsyncMock(return_value=0.0))
+    monkeypatch.setattr(failover.WriteProbe, "run", AsyncMock())
+    fleet: Any = None
+    with pytest.raises(CtlError, match=f"is a primary now, but {text}"):
+        await failover.run_failover(replace(planned, mode="takeover"), fleet, [], print, timeout_s=2)
