@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import os
 import time
 from collections.abc import Callable
@@ -86,8 +85,6 @@ def command(file: Path | None, grace_period: float | None, yes: bool, as_json: b
     modes = [f"--{mode.replace('_', '-')}" for mode in MODES if options[mode]]
     if len(modes) > 1:
         raise UsageError(f"{modes[0]} and {modes[1]} are mutually exclusive", "Give only one of them.")
-    if grace_period is not None and math.isnan(grace_period):
-        raise UsageError("--grace-period needs a number")
     if file and not file.exists() and ":" in str(file):
         raise UsageError("the argument must be a file, not an address", "Select a cluster with --addr.")
     source = SpecFile(file, grace_period) if file else None

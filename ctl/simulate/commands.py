@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from pathlib import Path
 from typing import Any
 
@@ -118,8 +117,6 @@ def command(html: Path | None, as_json: bool, **options: Any) -> None:
 
 def _question(options: dict[str, Any]) -> SimulationOptions:
     """Reads the simulation's options. Raises UsageError, PlanError."""
-    if math.isnan(options["duration"] or 0):
-        raise UsageError("--duration is not a number")
     directives = parse_directives(options["node_option"])
     if options["node_timeout"] is not None:
         if NODE_TIMEOUT in directives:

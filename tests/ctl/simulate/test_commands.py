@@ -148,7 +148,7 @@ def test_the_report_and_its_page(ctl: Any, tmp_path: Path) -> None:
         ("--nodes 6 --kill primaries:4", "from 1 to 3"),
         ("--nodes 6 --kill primaries:110%", "from 1 to 3"),
         (f"--nodes 6 --kill primaries:{'9' * 400}%", "from 1 to 3"),
-        ("--nodes 6 --duration nan", "not a number"),
+        ("--nodes 6 --duration nan", "not a duration"),
         ("--nodes 6 --tls", "--tls is for a running cluster"),
         ("--nodes 6 --node-option cluster-ping-interval=100000000", "at most 600000"),
         ("--nodes 6 --kill 7000 --pause 7000", "hit by two faults"),
