@@ -246,7 +246,9 @@ def test_an_installed_shoal_serves_a_cluster(
 @pytest.mark.needs("node", "npm", "redis-cli")
 def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path: Path) -> None:
     project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
-    run(scratch / "python", *INSTALL, *CONSTRAINTS, *PACKAGES, cwd=project)
+    pins = tmp_path / "constraints.txt"  # Celery pins an older dateutil, which Shoal accepts too
+    pins.write_text((ROOT / "constraints.txt").read_text().replace("\npython-dateutil", "\n#"))
+    run(scratch / "python", *INSTALL, "--constraint", pins, *PACKAGES, cwd=project)
     run(
         program("npm"),
         "install",
