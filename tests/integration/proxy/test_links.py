@@ -121,10 +121,10 @@ def not_counted(admin):
     ids=["GET", "MGET", "EXEC"],
 )
 def test_no_key_is_evicted_for_replies_of_other_nodes(cluster, configure, requests):
+    configure(0, "maxmemory-policy", "allkeys-lru")  # an older key would gain 4 uncounted bytes when read
     admin, first = cluster.admins[0], cluster.connect(0, ("SET", "c", LONG * 5), ("MSET", "a", LONG, "b", 1))
     expected = first.pipeline(*requests) * 3
     clients = [cluster.connect(0) for _ in range(6)]
-    configure(0, "maxmemory-policy", "allkeys-lru")
     configure(0, "maxmemory", "1gb")  # measures the code just loaded
     before = used_memory(admin)
     configure(0, "maxmemory", before + 8 * MB)
