@@ -108,7 +108,12 @@ cdef class Scatter:
     cdef _divide(self):
         """Returns the parts that are left, or else the step that opens a missing link."""
         found = self._session.divide(self._pieces, self.redirects)
-        return found if type(found) is list else partial(self._connect, found)
+        if type(found) is not list:
+            return partial(self._connect, found)
+        for part in found if self.redirects else ():
+            for slot in self.redirects.keys() & part.keys().values():
+                self._session.note_redirect(slot, part.link)
+        return found
 
     async def _connect(self, slot):
         session = self._session
@@ -131,8 +136,6 @@ cdef class Scatter:
         if refusal and refusal.node and refusal.slot not in self.redirects:
             if (node := self._session.deps.links.topology.named(*refusal.node)) is not None:
                 self.redirects[refusal.slot], self.asks = node, self.asks or refusal.asks
-                if self._session.watch is not None:
-                    self._session.watch.note_request(refusal.slot, node)
                 return
         yield partial(self._pause, part.slot, refusal)
 

@@ -123,9 +123,16 @@ class Session(BaseSession):
         self.deps.lineages.refresh()  # a new link may lead to a new process
         if slot_request.is_write and receipt.link is not None:
             self.note_write(slot_request.slot, receipt.link)
-        if self.watch is not None and receipt.link is not None:
-            self.watch.note_request(slot_request.slot, receipt.link.node)
+        if receipt.link is not None:
+            self.note_redirect(slot_request.slot, receipt.link)
         return receipt.reply
+
+    def note_redirect(self, slot: int, link: PoolLink) -> None:
+        """The link may lead to an importing node. Redis and Valkey tell nobody if the move is given up."""
+        if self.watch is not None:
+            self.watch.note_request(slot, link.node)
+        if self.tracker and not link.is_native and link.node != self.deps.links.topology.owner(slot):
+            self.tracker.forget_all()
 
     def note_write(self, slot: int, link: PoolLink) -> None:
         topology = self.deps.links.topology

@@ -53,6 +53,9 @@ class Tracker:
         self._deps.lineages.listeners.discard(self._transferred)
         self._push(FORGET_ALL)
 
+    def forget_all(self) -> None:
+        self._push(FORGET_ALL)
+
     def _transferred(self, transfer: SlotTransfer) -> None:
         """Redis and Valkey invalidate the keys that they delete, so no missing one whose slot leaves."""
         if transfer.has_new_owner and self._session.has_plain_link():

@@ -8,8 +8,9 @@ watched slot moves. It also fails where it would have to be repeated, since an a
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from functools import partial
+from typing import Any
 
 from node.proxy.forwarding.rounds import send
 from node.proxy.forwarding.splitting import Part, Pieces
@@ -19,6 +20,7 @@ from node.proxy.sessions.base import BaseSession
 from node.proxy.sessions.errors import across_slots
 from node.proxy.sessions.lineages import SlotTransfer
 from node.proxy.sessions.scatter import Scatter
+from node.resp.encode import OK
 
 _NO_SLOT = -1
 
@@ -37,10 +39,7 @@ class WatchedKeys:
         return all(self.links.get(slot, p.link) is p.link for p in parts for slot in p.keys().values())
 
     def note_request(self, slot: int, node: Address) -> None:
-        """The client may see a watched key at an importing node, and the move may then be given up.
-
-        Redis and Valkey would go on watching that key as a missing one.
-        """
+        """What the client sees at another node is not watched by Redis or Valkey."""
         if (link := self.links.get(slot)) is not None and not link.is_native and link.node != node:
             self.links[slot] = None
 
@@ -94,8 +93,29 @@ def plan_exec(session: BaseSession, pieces: Pieces, slot: int | None, is_write: 
     if not (has_one_slot or (is_sharded and session.spans_slots())):
         raise across_slots([*(watch.keys if watch else ()), *pieces.keys()], needs_directive=is_sharded)
     scatter = Scatter(session, pieces, is_write)
+    rounds = scatter.transaction(watch, has_one_slot)
     if watch is not None:
         scatter.redirects, scatter.asks = watch.redirects, bool(watch.redirects)
+        link = next(iter(watch.links.values()))
+        if has_one_slot and link is not None and not (link.is_native and link.pool.requests.can_reserve):
+            rounds = _without_reservation(watch, link, set(pieces.keys()), rounds)
         for key, watched_slot in watch.keys.items():
             pieces.add_watched(key, watched_slot)
-    return scatter.transaction(watch, has_one_slot)
+    return rounds
+
+
+def _without_reservation(
+    watch: WatchedKeys, link: PoolLink, queued_keys: set[bytes], rounds: Iterator[object]
+) -> Generator[object, Any, None]:
+    """A plain EXEC is routed by its queued keys alone. So it must fail if the watched ones may be elsewhere.
+
+    An importing node takes any key after ASKING, but the owner has redirected only the watched ones.
+    """
+    requests, asks = link.pool.requests, bool(watch.redirects)
+    may_run = not asks or queued_keys <= watch.keys.keys()
+    if may_run and not watch.keys.keys() <= queued_keys:
+        [replies] = yield [(link, requests.asking * asks + requests.encode(b"WATCH", *watch.keys), 1 + asks)]
+        may_run = replies is not None and replies[-1] == OK
+    if not may_run:
+        watch.links = dict.fromkeys(watch.links)
+    yield from rounds

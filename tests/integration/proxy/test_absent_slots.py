@@ -250,27 +250,33 @@ def beside_redis(free_port):
             client.socket.close()
 
 
+def open_between(source, target):
+    target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
+    source.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.node_id)
+
+
+def hand_over(setup, source, target):
+    """The source learns of it from the bus, so that the next claim has a higher epoch."""
+
+    def epochs(name):
+        return {re.search(rb"%b:(\d+)" % name, node.call("CLUSTER", "INFO"))[1] for node in setup.nodes}
+
+    wait_until(lambda: (len(epochs(b"my_epoch")), len(epochs(b"current_epoch"))) == (2, 1))
+    target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
+    target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target.node_id)
+    setup.settle()
+
+
 def test_a_slot_that_leaves_redis_ends_watches_and_caches(beside_redis):
     setup, watcher, cache = beside_redis
     redis, ours = setup.nodes
-
-    def epochs(name):
-        return {re.search(rb"%b:(\d+)" % name, node.call("CLUSTER", "INFO"))[1] for node in (redis, ours)}
-
-    def move(source, target):
-        """The source learns of it from the bus, so that the next claim has a higher epoch."""
-        wait_until(lambda: (len(epochs(b"my_epoch")), len(epochs(b"current_epoch"))) == (2, 1))
-        target.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.node_id)
-        target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target.node_id)
-        setup.settle()
-
     assert watcher.ask("WATCH", "c") == b"OK"
     assert cache.pipeline(("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "c"))[1:] == [b"OK", None]
-    move(redis, ours)
+    hand_over(setup, redis, ours)
     assert cache.next() == [b"invalidate", None]
     ours.call("SET", "c", 1)
     ours.call("DEL", "c")
-    move(ours, redis)
+    hand_over(setup, ours, redis)
     assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None
 
 
@@ -279,11 +285,41 @@ def test_a_watch_at_redis_ends_if_its_key_was_read_during_a_move_that_is_given_u
     redis, ours = setup.nodes
     for read, reply in (("GET c", b"1"), ("MGET c b", [b"1", None]), ("EXISTS b c", 1)):
         assert watcher.ask("WATCH", "c") == b"OK"
-        ours.call("CLUSTER", "SETSLOT", SLOT, "IMPORTING", redis.node_id)
-        redis.call("CLUSTER", "SETSLOT", SLOT, "MIGRATING", ours.node_id)
+        open_between(redis, ours)
         assert writer.ask("SET", "c", 1) == b"OK"
         assert watcher.ask(*read.split()) == reply
         assert writer.ask("DEL", "c") == 1
         for node in setup.nodes:
             node.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
         assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None, read
+
+
+def test_a_transaction_at_redis_fails_if_its_watched_and_queued_keys_are_apart(beside_redis):
+    setup, watcher, writer = beside_redis
+    redis, ours = setup.nodes
+    increment = ("MULTI",), ("INCR", "{c}n"), ("EXEC",)
+    assert watcher.pipeline(("WATCH", "c"), *increment, ("WATCH", "c"))[-2] == [1]
+    open_between(redis, ours)
+    assert writer.ask("SET", "c", 1) == b"OK"
+    assert watcher.pipeline(*increment)[-1] is None
+
+
+def test_an_importing_redis_gets_only_the_keys_that_the_owner_lacks(beside_redis):
+    setup, watcher, cache = beside_redis
+    redis, ours = setup.nodes
+    hand_over(setup, redis, ours)
+    assert watcher.ask("SET", "{c}n", 100) == b"OK"
+    open_between(ours, redis)
+    assert watcher.pipeline(("WATCH", "c"), ("MULTI",), ("INCR", "{c}n"), ("EXEC",))[-1] is None
+    assert redis.call("DBSIZE") == 0
+    assert watcher.pipeline(("WATCH", "c"), ("MULTI",), ("DEL", "c"), ("EXEC",))[-1] == [0]
+
+    cache.pipeline(("HELLO", 3), ("CLIENT", "TRACKING", "ON"))
+    for read, reply in (("GET c", None), ("MGET c b", [None, None])):
+        assert cache.ask(*read.split()) == reply
+        assert cache.next() == [b"invalidate", None], "it would miss the end of the move"
+    assert watcher.ask("WATCH", "c") == b"OK"
+    for node in setup.nodes:
+        node.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
+    ours.call("SET", "c", 1)
+    assert watcher.pipeline(("MULTI",), ("PING",), ("EXEC",))[-1] is None
