@@ -1,4 +1,4 @@
-"""_COVERAGE: reports which part of the keyspace is here, for `node.proxy.commands.keyspace`."""
+"""_COVERAGE: reports which part of the keyspace is here, for `node.proxy.commands.sweep`."""
 
 from __future__ import annotations
 

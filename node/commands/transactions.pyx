@@ -176,6 +176,10 @@ cdef int reserve(Call call) except -1 with gil:
         return 0
     if call.argc == 3 and call.arg_is(1, b"unfence"):
         return call.reply_integer(reservations.unfence(call.client))
+    if call.argc == 3 and call.arg_is(1, b"seal"):
+        return call.reply_integer(reservations.seal(call.client))
+    if call.argc == 3 and call.arg_is(1, b"drain"):  # `node.key_migration.in_flight` has held it up
+        return call.reply(b"+OK\r\n", 5)
     if call.argc == 3 and call.arg_is(1, b"fence"):
         reservations.fence(call.client, lease_ms)
         return call.reply(b"+OK\r\n", 5)

@@ -14,8 +14,9 @@ runs out. It also outlasts its link, whose loss the coordinator may notice too l
 writes are paused or held, and in the durable mode, it is an ordinary READ, since only a later EXEC proves that the node
 still has the slots.
 
-A *fence* is a reservation of the whole node that excludes only other reservations. KEYS, DBSIZE and FLUSHALL raise one at
-every primary, so that each transaction runs wholly before or after them.
+A *fence* is a reservation of the whole node that excludes only other reservations and MIGRATE. KEYS, DBSIZE and FLUSHALL raise
+one at every primary (`node.proxy.commands.sweep`). `_RESERVE DRAIN` then waits for the keys in flight, and after
+`_RESERVE SEAL` the fence also keeps out those of other nodes.
 
 A worker grants a reservation with its slots locked and the node's lock, and releases it with the latter alone. The main thread
 does the rest: it queues waiters, raises fences, and sets SLOTS_RESERVED, which stays on until a whole tick has passed unused.
@@ -34,7 +35,7 @@ from node.client.modes cimport NO_SLOT
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN
 from node.engine.core.buffer cimport Buffer, close, reserve
 from node.engine.keyspace.slots cimport SLOTS
-from node.registry.command cimport ADMIN, EXEC, MAY_REPLICATE, RESERVE, WRITE
+from node.registry.command cimport ADMIN, EXEC, MAY_REPLICATE, MIGRATE, RESERVE, RESTORE_ASKING, WRITE
 from node.workers.exclusion cimport MODE
 
 import trio
@@ -84,7 +85,8 @@ cdef class SlotUse:
 
     cdef set slots  # None: all
     cdef bint is_exclusive
-    cdef bint keeps_order  # it also waits for the earlier waiters
+    cdef bint keeps_order  # it also waits for fences, and for the earlier waiters
+    cdef bint brings_key  # it also waits for sealed fences
     cdef bint is_woken
 
     cdef bint conflicts_with(self, SlotUse other) except -1:
@@ -97,7 +99,7 @@ cdef class SlotUse:
 cdef class Reservations:
     def __init__(self, ServerState state not None, ClientTable clients not None, timers):
         self._state, self._clients, self._timers = state, clients, timers
-        self._granted, self._waiting, self._fences, self._interrupted = {}, {}, {}, []
+        self._granted, self._waiting, self._fences, self._sealed, self._interrupted = {}, {}, {}, set(), []
         clients.on_removed.append(self._removed)
 
     # Requests that wait
@@ -106,9 +108,9 @@ cdef class Reservations:
         """Blocks the client if its request has to wait."""
         if call.client.transaction != NULL and call.command.is_queued:
             return ADMITTED
-        if call.command.identity == RESERVE:
-            if not call.client.origin_id or call.arg_is(1, b"unfence"):
-                return ADMITTED
+        if call.command.identity == RESERVE and (not call.client.origin_id or (call.argc == 3 and not call.arg_is(1, b"fence"))):
+            return ADMITTED
+        if call.command.identity in (RESERVE, MIGRATE, RESTORE_ASKING):
             ensure_node_lock()
             return self._queue(call, flags)
         if not (_needs_all(call, flags) or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
@@ -123,7 +125,8 @@ cdef class Reservations:
         if use is None:
             use = SlotUse.__new__(SlotUse)
             use.slots = None if needs_all else _slots_of(call)
-            use.is_exclusive, use.keeps_order = flags & EXCLUSIVE or needs_all, call.command.identity == RESERVE
+            use.is_exclusive, use.keeps_order = flags & EXCLUSIVE or needs_all, call.command.identity in (RESERVE, MIGRATE)
+            use.brings_key = call.command.identity == RESTORE_ASKING and not call.client.moves_slots
         if _may_begin(self, use):
             return ADMITTED
         if is_parallel:
@@ -189,10 +192,17 @@ cdef class Reservations:
         _note_use(self)
         self._fences[client], client.has_state = lease_ms, True
 
+    def seal(self, client):
+        """Returns whether the client's fence has held until now."""
+        if client in self._fences:
+            self._sealed.add(client)
+        return client in self._fences
+
     def unfence(self, client):
         """Returns whether the client's fence has held until now."""
         if self._fences.pop(client, None) is None:
             return False
+        self._sealed.discard(client)
         self._wake()
         return True
 
@@ -288,6 +298,8 @@ cdef bint _meets_reservation(ServerState state, Call call, bint writes) except -
 cdef bint _may_begin(Reservations reservations, SlotUse use) except -1:
     cdef SlotUse earlier
     if reservations._granted if use.slots is None else use.keeps_order and reservations._fences:
+        return False
+    if use.brings_key and reservations._sealed:
         return False
     for slot in use.slots or ():
         if reservations._state.is_reserved(slot, use.is_exclusive):

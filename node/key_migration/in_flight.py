@@ -10,6 +10,7 @@ reads wait too.
 Some changes pass no check: a key expires, a database is flushed, or a client that was blocked on another key
 moves an element to this one. Such changes are recorded (`changed`), and the key is sent again.
 In a shard with a record a flush waits too, since a successor removes only the copies of keys that it has.
+`_RESERVE DRAIN` waits until no key is in flight.
 """
 
 from __future__ import annotations
@@ -78,6 +79,8 @@ class KeysInFlight:
         reads_now = command.flags & Flag.READONLY and command.name != b"_RESERVE"
         if not self._waiting or (client.in_transaction and command.is_queued):
             return None
+        if command.name == b"_RESERVE" and argv[1].upper() == b"DRAIN" and client.origin_id:
+            return _wait(client, next(reversed(self._waiting.values())))
         if not command.has_keys:
             may_flush = command.flags & Flag.WRITE and not reads_now and self._clients.guard.is_on
             return _wait(client, next(iter(self._waiting.values()))) if may_flush else None

@@ -47,6 +47,8 @@ cdef enum Identity:  # the commands that the dispatcher treats specially
     MOVE_OR_COPY
     SCAN
     DBSIZE
+    MIGRATE
+    RESTORE_ASKING
     SCRIPTING  # any command of that group
 
 

@@ -19,6 +19,7 @@ from node.registry.spec import Flag, Trait
 cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
     b"COPY": MOVE_OR_COPY, b"_MULTI": MULTI, b"_RESERVE": RESERVE, b"SCAN": SCAN, b"CLUSTERSCAN": SCAN, b"DBSIZE": DBSIZE,
+    b"MIGRATE": MIGRATE, b"RESTORE-ASKING": RESTORE_ASKING,
 }
 cdef Request _examined = Request()
 

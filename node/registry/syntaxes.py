@@ -571,7 +571,7 @@ VSIM key:k format=<ELE | FP32 | VALUES> vector_or_element [WITHSCORES] [WITHATTR
 WAIT numreplicas:i timeout:i
 WAITAOF numlocal:i numreplicas:i timeout:i
 WATCH key:k...
-_RESERVE mode=<READ | WRITE | KEEP | FENCE | UNFENCE> milliseconds:i [key...]
+_RESERVE mode=<READ | WRITE | KEEP | FENCE | DRAIN | SEAL | UNFENCE> milliseconds:i [key...]
 XACK key:k group id...
 XACKDEL key:k group [condition=<KEEPREF | DELREF | ACKED>] IDS ids=(numids:i id...)
 XADD key:k [NOMKSTREAM] [condition=<KEEPREF | DELREF | ACKED>] [idmp=<IDMPAUTO pid | IDMP idmp=(pid iid)>]

@@ -7,7 +7,7 @@ from functools import partial
 import trio
 
 from node.base.errors import CommandError
-from node.proxy.commands.keyspace import change_every_shard
+from node.proxy.commands.sweep import change_every_shard
 from node.proxy.peers.retries import SlotRequest
 from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError, least_of
 from node.proxy.sessions.handlers import gathers, serves

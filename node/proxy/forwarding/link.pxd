@@ -53,7 +53,7 @@ cdef class Link(Client):
     cpdef connect(self, Connections loop, int fd, socket, Client origin)
     cpdef retire(self)
     cpdef report_loss(self)
-    cdef bint has_signals(self) noexcept
+    cpdef bint has_signals(self) noexcept
     cdef bint watch_signals(self, callback) noexcept
     cdef void ignore_signals(self) noexcept
     cdef int signal(self) except -1

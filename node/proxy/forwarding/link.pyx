@@ -139,7 +139,7 @@ cdef class Link(Client):
         if not is_parallel and self.main_loop.is_parked:
             self.main_loop.wake()
 
-    cdef bint has_signals(self) noexcept:
+    cpdef bint has_signals(self) noexcept:
         return self.has_stream and (<Stream> self.socket).has_signals()
 
     cdef bint watch_signals(self, callback) noexcept:

@@ -1,4 +1,4 @@
-"""Records changes of a cluster's catalog in the replication stream, for `ctl cluster backup --follow`.
+"""Records changes of a cluster's catalog in the replication stream, for `ctl cluster archive`.
 
 Replicas learn of them on the bus, and may be servers without search. So they are sent as the argument of a
 PING, which every replica ignores. A new replication history starts with the whole catalog, since the previous

@@ -17,9 +17,10 @@ def filled(cluster, node):
     return cluster.connect(node, *[("SET", key, 1) for key in KEYS])
 
 
-def open_slot(cluster, source, target):
-    assert cluster.admins[target].ask("CLUSTER", "SETSLOT", SLOT, "IMPORTING", cluster.ids[source]) == b"OK"
-    assert cluster.admins[source].ask("CLUSTER", "SETSLOT", SLOT, "MIGRATING", cluster.ids[target]) == b"OK"
+def open_slot(cluster, source, target, key=b"c"):
+    slot = key_slot(key)
+    assert cluster.admins[target].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[source]) == b"OK"
+    assert cluster.admins[source].ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[target]) == b"OK"
 
 
 def migrate(cluster, source, target, key, *options):

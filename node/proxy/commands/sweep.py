@@ -1,0 +1,260 @@
+"""Runs one request on all shards, also while slots move.
+
+Each node gets the request between two _COVERAGE requests, which say what slots it has. The replies count only
+if they cover every slot exactly once. If not, all are asked again, until `cluster-proxy-timeout`.
+
+Two things involve several nodes: a transaction across shards, and a key that MIGRATE moves. Where either can
+occur, fences (`node.dispatch.reservations`) make it happen **before the request on all of its nodes, or after
+it on all of them**:
+
+1. Each node is fenced, in the order that transactions use. What it has begun ends, and it begins no more.
+2. Each fence is sealed against arriving keys. Sealing it earlier would keep a MIGRATE from ending.
+3. Each node runs the request and ends its fence, so a slow shard holds up no other.
+
+Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial, reduce
+from operator import or_
+from typing import NamedTuple
+
+import trio
+
+from gossip.slots import SlotSet
+from node.observe.python_heap import exempted
+from node.proxy.forwarding.frames import elements, text
+from node.proxy.forwarding.rounds import send
+from node.proxy.peers.pool import NoLinkError, PoolLink
+from node.proxy.peers.refusals import refusal_in
+from node.proxy.peers.retries import UNKNOWN
+from node.proxy.peers.topology import Address
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked
+from node.resp.encode import OK, ONE, array, command
+
+_NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
+_OLD_NODE = (
+    b"-CLUSTERDOWN A slot is moving key by key at a node before Shoal 0.12. Finish that move first\r\n"
+)
+_PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request. "
+
+
+class Answer(NamedTuple):
+    """One node's reply, with the fields of _COVERAGE. `key_count` is None if the node lacks that command."""
+
+    reply: bytes
+    slots: SlotSet
+    migrating: dict[bytes, str]
+    key_count: int | None
+    digests: bytes  # an encoded array
+
+
+class _RetryError(Exception):
+    """The attempt has failed, but the next may succeed."""
+
+    def __init__(self, last_reply: bytes = _NOT_SERVED) -> None:
+        self.last_reply = last_reply
+
+
+class _NewImporterError(Exception):
+    """The attempt was made without knowing of a move, and may be repeated at once."""
+
+
+class Sweep:
+    """`run` raises PartFailedError, for any error but `harmless`."""
+
+    def __init__(
+        self,
+        cluster: ClusterClient,
+        argv: list[bytes],
+        *,
+        uses_keys: bool = True,
+        with_digests: bool = False,
+        harmless: bytes = b"",
+    ) -> None:
+        self._cluster, self._requests = cluster, cluster.pool.requests
+        self._request = command(argv)
+        self._uses_keys, self._with_digests, self._harmless = uses_keys, with_digests, harmless
+        self._retry_budget = cluster.sender.retry_budget()
+        self._importers: set[Address] = set()  # they may have no slots yet
+        self._nodes: list[Address] = []  # of this attempt
+        self._fenced: set[PoolLink] = set()
+        self.changes: list[bytes] = []  # the replies of all attempts at a change
+
+    async def run(self, *, is_change: bool = False) -> list[Answer]:
+        """A change waits until all shards answer, so that an outage does not flush the others repeatedly."""
+        budget = self._retry_budget
+        while True:
+            deadline_s = trio.current_time() + budget.left_s
+            try:
+                return await self._attempt(is_change=is_change)
+            except _NewImporterError:
+                continue
+            except _RetryError as failed:
+                last_reply = failed.last_reply
+            finally:
+                while self._fenced:
+                    send(self._fenced.pop(), self._requests.unfence, 1)
+            budget.left_s = deadline_s - trio.current_time()
+            if not await self._cluster.sender.pause(self._cluster.pool, budget):
+                raise PartFailedError(last_reply)
+
+    async def _attempt(self, *, is_change: bool) -> list[Answer]:
+        topology = self._cluster.topology
+        primaries = topology.primaries()
+        if not primaries or len(primaries) < len(topology.shard_slots()):
+            raise _RetryError
+        nodes = {*primaries, *self._importers.intersection(topology.everyone())}
+        self._nodes = sorted(nodes, key=topology.node_ids().__getitem__)
+        if is_change:
+            self._find_moves(await self._ask_all(self._survey))
+        moves: dict[Address, set[bytes]] = {}
+        if self._cluster.has_transactions or (self._uses_keys and self._importers):
+            for node in self._nodes:
+                await self._fence(node)
+            if self._uses_keys:
+                moves = self._find_moves(await self._ask_all(self._survey))
+        answers = await self._ask_all(partial(self._run_at, moves, is_change=is_change))
+        if self._find_moves(answers) != moves and self._with_digests:
+            raise _RetryError
+        return [answers[node] for node in self._nodes]
+
+    def _find_moves(self, answers: dict[Address, Answer]) -> dict[Address, set[bytes]]:
+        """The slots that leave or reach each node key by key. Raises if this attempt cannot cover them."""
+        moves: dict[Address, set[bytes]] = {}
+        known = len(self._importers)
+        for source, answer in answers.items():
+            for slot, node_id in answer.migrating.items():
+                if (target := self._cluster.topology.address_of_node(node_id)) is None:
+                    raise _RetryError
+                self._importers.add(target)
+                for node in (source, target):
+                    moves.setdefault(node, set()).add(slot)
+        lacks_fences = self._uses_keys and not (known or self._cluster.has_transactions)
+        if moves and (lacks_fences or not moves.keys() <= answers.keys()):
+            raise _NewImporterError if len(self._importers) > known else _RetryError
+        for link in map(self._cluster.pool.links.get, moves if self._uses_keys else ()):
+            if link is not None and link.is_native and not self._stops_keys(link):
+                raise _RetryError(_OLD_NODE)
+        former = self._importers - moves.keys()  # one of them may be a replica by now
+        self._nodes = [node for node in self._nodes if answers[node].slots or node not in former]
+        return moves
+
+    def _stops_keys(self, link: PoolLink) -> bool:
+        """DRAIN and SEAL came with the same release as signals."""
+        return self._uses_keys and link.has_signals()
+
+    async def _ask_all(self, ask: Callable[[PoolLink], Awaitable[Answer]]) -> dict[Address, Answer]:
+        """Raises _RetryError unless all nodes answer, and cover every slot exactly once."""
+        assigned = self._cluster.topology.assigned_slots()
+        answers: dict[Address, Answer] = {}
+        failures: list[bytes | None] = []
+
+        async def ask_one(node: Address) -> None:
+            try:
+                answers[node] = await ask(await self._link_to(node))
+            except (NoLinkError, PartFailedError) as failed:
+                failures.append(failed.reply)
+
+        async with trio.open_nursery() as nursery:
+            for node in self._nodes:
+                nursery.start_soon(ask_one, node)
+        _raise_for(failures)
+        slots = [answer.slots for answer in answers.values()]
+        covered = reduce(or_, slots)
+        if assigned - covered or len(covered) != sum(map(len, slots)):
+            raise _RetryError
+        return answers
+
+    async def _link_to(self, node: Address) -> PoolLink:
+        link = await self._cluster.sender.reach(self._cluster.pool, node, self._retry_budget)
+        if link is None or isinstance(link, bytes):
+            raise NoLinkError(link)
+        return link
+
+    async def _fence(self, node: Address) -> None:
+        try:
+            link = await self._link_to(node)
+            if link.is_native:
+                self._fenced.add(link)
+                fence = self._requests.encode(b"_RESERVE", b"FENCE", b"%d" % self._cluster.sender.lease_ms())
+                await self._call(link, [fence, self._requests.drain] if self._stops_keys(link) else [fence])
+        except (NoLinkError, PartFailedError) as failed:
+            _raise_for([failed.reply])
+
+    async def _survey(self, link: PoolLink) -> Answer:
+        """Asks for the node's slots, and seals its fence if it has one."""
+        if not link.is_native:
+            return Answer(OK, self._slots_of(link.node), {}, None, array([]))
+        seal = [self._requests.seal] if self._is_fenced(link) and self._stops_keys(link) else []
+        coverage, *held = await self._call(link, [self._requests.encode(b"_COVERAGE"), *seal])
+        if held not in ([], [ONE]):
+            raise NoLinkError  # the fence has expired
+        return _parse_answer(OK, coverage, coverage)
+
+    async def _run_at(self, moves: dict[Address, set[bytes]], link: PoolLink, *, is_change: bool) -> Answer:
+        requests, assumed = [self._request], self._slots_of(link.node)
+        if link.is_native:
+            options = [b"DIGESTS", *moves.get(link.node, ())] if self._with_digests else []
+            encode = self._requests.encode
+            requests = [encode(b"_COVERAGE"), self._request, encode(b"_COVERAGE", *options)]
+        if is_fenced := self._is_fenced(link):
+            self._fenced.remove(link)
+            requests.append(self._requests.unfence)
+        replies = await self._call(link, requests, is_write=self._cluster.is_write)
+        reply = replies[1 if link.is_native else 0]
+        if is_change:
+            self.changes.append(reply)
+        if is_fenced and replies.pop() != ONE:
+            raise NoLinkError  # the fence has expired
+        if not link.is_native:
+            return Answer(reply, assumed & self._slots_of(link.node), {}, None, array([]))
+        return _parse_answer(reply, replies[0], replies[-1])
+
+    def _is_fenced(self, link: PoolLink) -> bool:
+        """Raises NoLinkError if the node's fence has ended with an earlier link."""
+        if link not in self._fenced and any(each.node == link.node for each in self._fenced):
+            raise NoLinkError
+        return link in self._fenced
+
+    async def _call(self, link: PoolLink, requests: list[bytes], *, is_write: bool = False) -> list[bytes]:
+        replies = await link.call(b"".join(requests), len(requests), is_read=not self._cluster.is_write)
+        if replies is None:
+            raise NoLinkError(UNKNOWN if is_write else None)
+        checked([reply for reply in replies if reply != self._harmless])
+        return replies
+
+    def _slots_of(self, node: Address) -> SlotSet:
+        member = self._cluster.topology.member_at(node)
+        return SlotSet() if member is None else member.slots
+
+
+def _raise_for(failures: list[bytes | None]) -> None:
+    """A failure is a node's error, or None if it has not answered."""
+    checked([reply for reply in failures if reply is not None and refusal_in(reply, 0) is None])
+    if failures:
+        raise _RetryError
+
+
+def _parse_answer(reply: bytes, coverage_before: bytes, coverage_after: bytes) -> Answer:
+    check_room([coverage_after])
+    bitmap, pairs, key_count, digests = elements(coverage_after)
+    slots = SlotSet.from_bitmap(text(bitmap)) if elements(coverage_before)[0] == bitmap else SlotSet()
+    migrating = {text(slot): text(target).decode() for slot, target in map(elements, elements(pairs))}
+    return Answer(reply, slots, migrating, int(key_count[1:]), exempted(digests))
+
+
+async def change_every_shard(
+    cluster: ClusterClient, argv: list[bytes], *, uses_keys: bool = False, harmless: bytes = b""
+) -> list[bytes]:
+    """Runs a request that may be repeated, and returns all its replies. Raises PartFailedError."""
+    sweep = Sweep(cluster, argv, uses_keys=uses_keys, harmless=harmless)
+    try:
+        await sweep.run(is_change=True)
+    except PartFailedError as failed:
+        if sweep.changes and not failed.reply.startswith(b"-UNCONFIRMED"):
+            raise PartFailedError(_PARTLY_DONE + failed.reply[1:]) from None
+        raise
+    return sweep.changes

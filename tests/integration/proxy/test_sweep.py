@@ -1,0 +1,85 @@
+"""A key that moves during KEYS, DBSIZE or a flush does so before the request or after it, on both nodes."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from waiting import wait_until
+
+from .test_keyspace import migrate, open_slot
+from .test_transactions import KEYS, ON, calls, in_order, transaction
+
+pytestmark = pytest.mark.extended
+
+
+def wait_for_blocked(admin, count):
+    wait_until(lambda: admin.info("clients")["blocked_clients"] == str(count))
+
+
+@pytest.mark.parametrize("transactions", ["yes", "no"])
+def test_a_flush_keeps_a_later_transaction_whole_although_one_of_its_keys_moves(start_cluster, transactions):
+    cluster = start_cluster(*ON, "--cluster-proxy-transactions", transactions)
+    client, writer, (slow, source, target, _) = cluster.connect(3), cluster.connect(1), cluster.admins
+    open_slot(cluster, 1, 2)
+    slow.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    client.post(("FLUSHALL",))
+    wait_until(lambda: calls(source, "flushall") == calls(target, "flushall") == 1)
+    assert writer.pipeline(*transaction("SET {g}x 1", "SET {g}y 1"))[-1] == [b"OK"] * 2
+    open_slot(cluster, 1, 2, b"g")
+    migrate(cluster, 1, 2, "{g}x")
+    slow.ask("CLIENT", "UNPAUSE")
+    assert client.next() == b"OK"
+    assert sorted(client.ask("KEYS", "*")) == [b"{g}x", b"{g}y"]
+    assert client.ask("DBSIZE") == 2
+
+
+def test_keys_sees_one_state_of_an_importing_node(start_cluster):
+    cluster = start_cluster(*ON)
+    client, writer = cluster.connect(0, ("SET", "{a}0", 1)), cluster.direct(2)
+    open_slot(cluster, 1, 2)
+    with ThreadPoolExecutor() as pool:
+        reads, number = pool.submit(client.pipeline, *[("KEYS", "*")] * 50), 0
+        while not reads.done():
+            assert writer.ask("RENAME", f"{{a}}{number}", f"{{a}}{number + 1}") == b"OK"
+            number += 1
+    assert set(map(len, reads.result())) == {1}
+    assert [calls(admin, "keys") for admin in cluster.admins[:3]] == [50] * 3
+
+
+def test_a_fence_waits_for_keys_in_flight_and_then_lets_none_pass(start_cluster, start_single):
+    cluster, outside = start_cluster(*ON, "--cluster-node-timeout", "600000"), start_single()()
+    client = cluster.connect(3, ("MSET", "a", 1, "b", 1, "c", 1))
+    first, second, last = in_order(cluster)
+    admin, leaving, arriving = cluster.admins[second], cluster.direct(second), cluster.direct(second)
+    payload, fences = admin.ask("DUMP", KEYS[second]), calls(admin, "_reserve")
+    away = ("MIGRATE", "127.0.0.1", outside.socket.getpeername()[1])
+    outside.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    cluster.direct(last).post((*away, KEYS[last], 0, 60_000))
+    wait_for_blocked(outside, 1)
+    client.post(("KEYS", "*"))
+    wait_for_blocked(cluster.admins[last], 2)
+    cluster.nodes[first].pause()  # it is fenced, and holds up the sealing
+    outside.ask("CLIENT", "UNPAUSE")
+    wait_until(lambda: calls(admin, "_reserve") == fences + 3, "FENCE, DRAIN and SEAL")
+    arriving.post(("RESTORE-ASKING", f"{{{KEYS[second]}}}new", 0, payload))
+    leaving.post((*away, KEYS[second], 0, 60_000))
+    wait_until(lambda: admin.ask("CLIENT", "LIST").count(b" flags=b ") == 2, "both wait")
+    cluster.nodes[first].resume()
+    assert set(client.next()) == {KEYS[first].encode(), KEYS[second].encode()}
+    assert leaving.next() == arriving.next() == b"OK"
+
+
+def test_a_flush_whose_fence_has_expired_is_not_repeated_after_the_timeout(start_cluster):
+    cluster = start_cluster(*ON)
+    client, slow = cluster.connect(3, ("DBSIZE",)), cluster.admins[0]
+    cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)  # so fences last for 0.5 s
+    slow.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    client.post(("FLUSHALL",))
+    wait_for_blocked(slow, 1)
+    assert cluster.connect(1).ask("EXISTS", "b", "c") == 0  # waits for the end of the fence
+    assert cluster.admins[2].ask("BLPOP", "a", 5) is None  # and this for the timeout
+    slow.ask("CLIENT", "UNPAUSE")
+    assert client.next().startswith("-UNCONFIRMED")
+    assert calls(slow, "flushall") == 1
