@@ -29,8 +29,8 @@ pytestmark = pytest.mark.slow
 
 PACE_S = 0.02  # between the writes of one client
 
-# An older one takes minutes to build, so it is tested only where it has been built.
-COMMITS = ["e2f0ad68", *(["868e9538"] if (BUILDS / "868e9538").exists() else [])]
+# Each takes minutes to build, so the others are tested only where they have been built.
+COMMITS = ["e2f0ad68", *[commit for commit in ("868e9538", "01c99a7d") if (BUILDS / commit).exists()]]
 
 
 class Installation:
