@@ -19,7 +19,7 @@ ROTATE =
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick extended threaded slow soak sanitize portable macos peers check format bench package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test quick extended threaded slow soak sanitize portable macos peers check format bench figures package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
@@ -43,6 +43,7 @@ help:
 	@echo "make docs         build the manual as a searchable site in build/site; fails on a broken link"
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
 	@echo "                  then clusters of up to 250 real and 1,000 simulated nodes"
+	@echo "make figures      measure docs/performance.md again, on an idle machine; ONLY='memory failover': those sections"
 	@echo "make package      test the sdist and the plain build; install the wheel elsewhere and use it, also with Celery, RQ,"
 	@echo "                  BullMQ (npm), Django, RedisVL, LangGraph, LangChain, LlamaIndex and Redis OM"
 	@echo "make deploy-test  run the image and the Compose files on the local Docker engine; without one, or with ENGINE=guest,"
@@ -236,6 +237,16 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/large.py
 	@$(BIN)/python tests/bench/search_shards.py
 	@$(BIN)/python tests/bench/fragmentation.py
+
+# Without this sample only the section on compression fails, so the others still run.
+EARTHQUAKES := build/samples/earthquakes.json
+$(EARTHQUAKES):
+	@mkdir -p $(@D)
+	-@cd $(@D) && tar -xzf "$$(npm pack --silent vega-datasets@3.2.1)" --strip-components 2 package/data/$(@F)
+
+figures: $(VENV)/installed-for-tests $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/kubernetes $(EARTHQUAKES)
+	@$(BYTECODE)
+	@$(BIN)/python tests/bench/figures.py $(ONLY)
 
 package: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest tests/shoal/test_installation.py

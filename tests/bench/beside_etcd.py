@@ -1,15 +1,16 @@
 """A durable shard of three nodes beside three etcd nodes, and beside a Valkey primary with two replicas.
 
-    python tests/bench/beside_etcd.py ETCD VALKEY_SERVER
+    python tests/bench/beside_etcd.py ETCD VALKEY_SERVER [--seconds 2] [--tries 5]
 
 All sync each write to disk, but Valkey waits for no replica. Clients send one write of 32 bytes after the
 other; etcd gets them through its HTTP gateway, which costs it more than gRPC. Rates and latencies are medians
 of three rounds, taken in turns. A failure's figure is the time from the signal to the first confirmed write
-sent after it, as the median and the longest of five. Shoal's node timeout is etcd's election timeout, 1 s.
+sent after it, as the median and the longest try. Shoal's node timeout is etcd's election timeout, 1 s.
 """
 
 from __future__ import annotations
 
+import argparse
 import base64
 import json
 import os
@@ -17,13 +18,13 @@ import selectors
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 from contextlib import ExitStack, suppress
 from statistics import median
 
 from failover import wait_for
+from tables import heading, row
 
 from shoal.testing import Cluster, Node
 
@@ -129,7 +130,7 @@ def settled_ports(system):
     return system.ports()
 
 
-def measure(port, request, client_count, seconds=2):
+def measure(port, request, client_count, seconds):
     """Writes a second, and their median latency in milliseconds."""
     took_ms, end_s = [], time.perf_counter() + seconds
     with selectors.DefaultSelector() as selector, ExitStack() as stack:
@@ -165,24 +166,30 @@ def outage_s(system, position, signal_number):
     raise TimeoutError("no write was confirmed")
 
 
-def main(etcd, valkey):
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("etcd")
+    parser.add_argument("valkey")
+    parser.add_argument("--seconds", type=float, default=2, help="of a round of writes")
+    parser.add_argument("--tries", type=int, default=5, help="of each failure")
+    options = parser.parse_args()
     with ExitStack() as stack:
-        systems = {"Shoal": Shoal(stack), "etcd": Etcd(stack, etcd)}
+        systems = {"Shoal": Shoal(stack), "etcd": Etcd(stack, options.etcd)}
         targets = {name: (settled_ports(system)[0], system.write) for name, system in systems.items()}
-        targets["Valkey"] = start_valkey(stack, valkey), SET
-        for client_count in (1, 50):
-            rounds = [
-                {name: measure(*each, client_count) for name, each in targets.items()} for _ in range(3)
-            ]
-            for name in targets:
-                rate, latency_ms = (median(each[name][column] for each in rounds) for column in (0, 1))
-                print(f"{client_count:2} clients        {name:6} {rate:8,.0f}/s {latency_ms:6.2f} ms")
+        targets["Valkey"] = start_valkey(stack, options.valkey), SET
+        print(heading("", *targets))
+        for clients, count in (("one client", 1), ("50 clients", 50)):
+            rounds = [[measure(*each, count, options.seconds) for each in targets.values()] for _ in range(3)]
+            medians = (map(median, zip(*runs, strict=True)) for runs in zip(*rounds, strict=True))
+            print(row(f"writes, {clients}", *(f"{rate:,.0f}/s, {ms:.2f} ms" for rate, ms in medians)))
         for position, role in enumerate(("leader", "follower")):
             for fault, signal_number in (("killed", signal.SIGKILL), ("hangs", signal.SIGSTOP)):
-                for name, system in systems.items():
-                    times_s = [outage_s(system, position, signal_number) for _ in range(5)]
-                    print(f"{role:8} {fault:8} {name:6} {median(times_s):5.2f} s, at most {max(times_s):.2f}")
+                cells = []
+                for system in systems.values():
+                    times_s = [outage_s(system, position, signal_number) for _ in range(options.tries)]
+                    cells.append(f"{median(times_s):.2f} s ({max(times_s):.2f})")
+                print(row(f"first write, {role} {fault}", *cells, ""))
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main()

@@ -1,20 +1,11 @@
-"""Draws docs/performance.svg from the table under "Requests" in docs/performance.md."""
+"""The bar chart of docs/performance.md, which figures.py draws."""
 
 from __future__ import annotations
 
 import html
-import re
-from pathlib import Path
 
-PAGE = Path(__file__).parents[2] / "docs" / "performance.md"
 TITLE = "CPU per request, relative to the faster of Valkey and Redis (lower is better)"
 WIDTH, LEFT, TOP, ROW, LONGEST_BAR = 760, 260, 70, 24, 440
-
-
-def ratios() -> dict[str, float]:
-    section = PAGE.read_text().partition("\n## Requests\n")[2].partition("\n#")[0]
-    rows = re.findall(r"^\| (.+?) \|.* ([\d.]+) \|$", section, re.MULTILINE)
-    return {name.replace("`", ""): float(ratio) for name, ratio in rows}
 
 
 def chart(rows: dict[str, float]) -> str:
@@ -42,7 +33,3 @@ def chart(rows: dict[str, float]) -> str:
         "</svg>\n",
     ]
     return "\n".join(lines)
-
-
-if __name__ == "__main__":
-    PAGE.with_suffix(".svg").write_text(chart(ratios()))

@@ -25,9 +25,11 @@ from pathlib import Path
 
 from bench import encode
 from side_by_side import Client, RefusedError, against_quicker, in_turns, peers_named, running
+from tables import heading, row
 
 PIPELINES_A_STEP = 16
 SCRIPTS = {path.stem: path.read_bytes() for path in Path(__file__).with_name("scripts").glob("*.lua")}
+NAMED_BY_TWO = ("CLIENT", "COMMAND", "CONFIG", "EVALSHA", "MEMORY", "OBJECT", "PUBSUB", "SCRIPT", "XINFO")
 TEXT = "x" * 20
 FILLS = {
     "strings": [(1000, f"SET s:# {TEXT}")],
@@ -209,7 +211,7 @@ def summary(ratios: list[tuple[float, str]]) -> str:
 def name_of(fill: str, request: str) -> str:
     """The command, with a mark where the collection is a big one."""
     words = request.split()
-    has_two = words[0] in ("OBJECT", "XINFO", "CLIENT", "CONFIG", "MEMORY", "EVALSHA")
+    has_two = words[0] in NAMED_BY_TWO
     name = " ".join(words[: 1 + has_two]).replace("@", "")
     if fill in ("decimals", "sparse"):
         return f"{name} ({fill})"
@@ -228,6 +230,8 @@ def main() -> None:
     parser.add_argument("--table", action="store_true", help="one row for each group of commands")
     options = parser.parse_args()
     ratios = []
+    if not options.table:
+        print(heading("command", "µs of CPU", "the peer's", "ratio", "request"))
     with running(options.cpu) as servers:
         clients = [Client(server) for server in servers]
         workers = [Client(server) for server in servers if options.worker]
@@ -245,7 +249,8 @@ def main() -> None:
             ours, theirs, ratio = against_quicker(rounds)
             ratios.append((ratio, name_of(*case)))
             if not options.table:
-                print(f"{ours:8.2f} {theirs:8.2f} {ratio:6.2f}  {case[1][:80]}", flush=True)
+                cells = (f"{each:.2f}" for each in (ours, theirs, ratio))
+                print(row(name_of(*case), *cells, case[1][:80]), flush=True)
     if options.table:
         print(" · ".join(f"{name} {ratio:.2f}" for ratio, name in ratios))
     print(f"\nbeside {peers_named()}, {options.depth} in a pipeline; {summary(ratios)}")

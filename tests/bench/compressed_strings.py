@@ -1,6 +1,6 @@
 """Memory and CPU with string-compression, beside the same node without it and Valkey (lineup.py).
 
-    python tests/bench/compressed_strings.py GEOJSON HTML_FOLDER [--megabytes 100]
+    python tests/bench/compressed_strings.py GEOJSON HTML_FOLDER [--megabytes 100] [--only JSON,HTML]
 
 The values are the features of a GeoJSON file, as JSON and pickled; HTML pages; and random bytes, raw and in
 base64. They repeat under different keys, so each source must be much larger than a dictionary's 64 KB.
@@ -23,6 +23,7 @@ from dumps import Words, fill, own_cpu_s, running
 from lineup import lineup
 from memory import resident_bytes
 from snapshots import Client, Server
+from tables import markdown
 
 ROUNDS, PIPELINE, REQUESTS = 5, 16, 20_000
 
@@ -76,7 +77,7 @@ def load_s(server: Server) -> float:
     return own_cpu_s(server) - before_s
 
 
-def measure(values: list[bytes], size_bytes: int) -> str:
+def measure(values: list[bytes], size_bytes: int) -> dict[str, str]:
     mean_bytes = sum(map(len, values)) // len(values)
     writes = [("SET", f"key:{at}", values[at % len(values)]) for at in range(size_bytes // mean_bytes)]
     shoal = [*lineup()["shoal"], "--enable-debug-command", "yes"]
@@ -94,13 +95,18 @@ def measure(values: list[bytes], size_bytes: int) -> str:
         cold = ratios(on, off, [("GET", key) for _, key, _ in some])[0]
         hot = ratios(on, off, [("GET", key) for _, key, _ in some[:10]] * (REQUESTS // 10))[0]
         whole, own = ratios(on, off, some)
-        return (
-            f"{mean_bytes} bytes; Valkey uses {used[2] / used[0]:.1f} times the memory "
-            f"(resident: {grown[2] / grown[0]:.1f}); background {work_s:.1f} s; GET {cold:.2f}, of ten keys "
-            f"{hot:.2f}; SET {own:.2f}, with the background {whole:.2f}; "
-            f"longest slice {clients[0].info('memory')['compression_longest_slice_usec']} µs; "
-            f"load {load_s(on):.1f} s instead of {load_s(off):.1f}"
-        )
+        return {
+            "mean size, bytes": f"{mean_bytes:,}",
+            "used memory, ratio to Valkey": f"{used[0] / used[2]:.2f}",
+            "resident memory, ratio to Valkey": f"{grown[0] / grown[2]:.2f}",
+            "CPU of GET": f"{cold:.2f}",
+            "CPU of GET, ten hot keys": f"{hot:.2f}",
+            "CPU of SET": f"{own:.2f}",
+            "CPU of SET, with the background work": f"{whole:.2f}",
+            "seconds to compress all": f"{work_s:.1f}",
+            "longest slice, µs": clients[0].info("memory")["compression_longest_slice_usec"],
+            "seconds to load; without compression": f"{load_s(on):.1f}; {load_s(off):.1f}",
+        }
 
 
 def main() -> None:
@@ -108,9 +114,13 @@ def main() -> None:
     parser.add_argument("geojson", type=Path)
     parser.add_argument("pages", type=Path)
     parser.add_argument("--megabytes", type=int, default=100)
+    parser.add_argument("--only", default="JSON,pickles,HTML,random,base64")
     arguments = parser.parse_args()
-    for name, values in kinds(arguments.geojson, arguments.pages).items():
-        print(f"{name}: {measure(values, arguments.megabytes << 20)}", flush=True)
+    values, names = kinds(arguments.geojson, arguments.pages), arguments.only.split(",")
+    if not values["HTML"]:
+        raise SystemExit(f"bench: {arguments.pages} has no HTML pages")
+    columns = [measure(values[name], arguments.megabytes << 20) for name in names]
+    print(markdown([["", *names], *([what, *(each[what] for each in columns)] for what in columns[0])]))
 
 
 if __name__ == "__main__":

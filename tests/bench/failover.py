@@ -24,6 +24,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+from tables import heading, row
+
 ROOT = Path(__file__).resolve().parents[2]
 CTL = [str(Path(sys.executable).with_name("ctl"))]
 PERIOD_S = 0.005
@@ -193,12 +195,13 @@ def main() -> None:
                 took_s, worst_s = one_try(*cluster)
                 results[shards].append((took_s, worst_s))
                 print(f"try {number}, shards {shards}: {took_s:.2f} s, others {worst_s:.2f} s", flush=True)
+    print(heading("cluster", "first accepted write: median (range)", "longest refusal by other shards"))
     for shards, tries in results.items():
         times = [took_s for took_s, _ in tries]
         median_s, worst_s = statistics.median(times), max(worst for _, worst in tries)
-        print(f"shards: {shards}")
-        print(f"first write: {min(times):.2f} / {median_s:.2f} / {max(times):.2f} s (min/median/max)")
-        print(f"other shards refused for at most {worst_s:.2f} s meanwhile")
+        name = f"{Path(options.server).name or 'shoal'}, {shards} shard{'s' * (shards > 1)}"
+        first = f"{median_s:.2f} s ({min(times):.2f} to {max(times):.2f})"
+        print(row(name, first, f"{worst_s:.2f} s" if shards > 1 else ""))
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any
 
 import hiredis
+import tables
 from start import cpu_s
 
 from node.search.index.schema import STOP_WORDS
@@ -137,11 +138,12 @@ def _cpu_in(info: bytes) -> float:
 
 
 def row(name: str, took_ms: float, remark: str = "") -> None:
-    print(f"{name:<52}{took_ms:9.2f} ms  {remark}", flush=True)
+    print(tables.row(name, f"{took_ms:.2f}", remark), flush=True)
 
 
 def measure_queries(bench: Bench, texts: list[str], common: list[str]) -> None:
     ids, peer = random.Random(1).sample(range(len(texts)), 1000), tantivy_of(texts)
+    print(tables.heading("query", "CPU, ms", ""))
     row("one ID", alone := bench.cpu_ms([request_of(f"@id:{{{n}}}") for n in ids[:500]]))
     took = bench.cpu_ms([request_of(f"@kind:{{{'ab'[n % 2]}}} @id:{{{n}}}") for n in ids[500:]])
     row("one ID and a common tag", took, f"{took / alone:.2f} times the ID alone (goal: 2)")
@@ -162,7 +164,7 @@ def measure_queries(bench: Bench, texts: list[str], common: list[str]) -> None:
 
 
 def measure_waits(bench: Bench, count: int, common: list[str]) -> None:
-    print("the longest wait of another client (goal: 10)")
+    print("\n" + tables.heading("query", "longest wait of another client, ms (goal: 10)", ""))
     for name, request in {
         "any of the common words": request_of("|".join(common)),
         "a phrase of common words": request_of(f'"{common[1]} {common[0]}"'),
@@ -179,7 +181,7 @@ def measure_waits(bench: Bench, count: int, common: list[str]) -> None:
     }.items():
         begin_s = cpu_s(bench.pid)
         wait_ms, grown_mb = bench.beside(request)
-        row(f"  {name}", wait_ms, f"of {(cpu_s(bench.pid) - begin_s) * 1000:.0f} ms, {grown_mb:.0f} MB")
+        row(name, wait_ms, f"of {(cpu_s(bench.pid) - begin_s) * 1000:.0f} ms, {grown_mb:.0f} MB")
 
 
 def main() -> None:

@@ -4,7 +4,8 @@
 
 Everything is CPU time, which a busy machine changes less than the time that passes: of one node until its
 port accepts a connection; of `ctl cluster create`, and of its nodes until all is well; of each node of a
-cluster that nobody uses, with a node timeout of 3 s. It also reports the memory of an empty node.
+cluster that nobody uses, with a node timeout of 3 s. It also reports the memory of an empty node,
+beside the peers' (lineup.py).
 """
 
 from __future__ import annotations
@@ -20,6 +21,9 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+
+from lineup import lineup
+from tables import heading, row
 
 ROOT = Path(__file__).resolve().parents[2]
 CTL = str(Path(sys.executable).with_name("ctl"))
@@ -39,11 +43,11 @@ def resident_mb(pid: int) -> tuple[float, float]:
     return resident * page_mb, (resident - shared) * page_mb
 
 
-def one_node(port: int, in_cluster: str) -> list[float]:
+def one_node(server: list[str], port: int, in_cluster: str) -> list[float]:
     """CPU until the port accepts; `resident_mb` of the empty node."""
     with tempfile.TemporaryDirectory() as directory:
         options = ("--port", str(port), "--bind", "127.0.0.1", "--dir", directory)
-        command = [sys.executable, "-m", "node", *options, "--cluster-enabled", in_cluster]
+        command = [*server, *options, "--cluster-enabled", in_cluster]
         node = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.DEVNULL)
         try:
             while node.poll() is None:
@@ -95,13 +99,12 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=20, help="of the cluster at rest; 0: single nodes only")
     parser.add_argument("--port", type=int, default=15000)
     asked = parser.parse_args()
-    for mode, in_cluster in (("standalone", "no"), ("in cluster mode", "yes")):
-        tries = [one_node(asked.port, in_cluster) for _ in range(asked.tries)]
-        start_s, all_mb, private_mb = map(statistics.median, zip(*tries, strict=True))
-        print(
-            f"a node {mode}: {start_s:.2f} s until its port accepts; {all_mb:.0f} MB resident, "
-            f"{private_mb:.0f} MB private"
-        )
+    print(heading("an empty node", "CPU until its port accepts, ms", "resident MB", "private MB"))
+    for name, server in lineup().items():
+        for mode, in_cluster in (("standalone", "no"), ("in cluster mode", "yes")):
+            tries = [one_node(server, asked.port, in_cluster) for _ in range(asked.tries)]
+            start_s, *sizes_mb = map(statistics.median, zip(*tries, strict=True))
+            print(row(f"{name} {mode}", round(start_s * 1000), *map(round, sizes_mb)))
     if not asked.nodes:
         return
     made_s, nodes_s, _ = cluster(6, asked.port, 0)

@@ -13,9 +13,9 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import Any
 
 from live_import import cpu_s
+from tables import heading, row
 
 from shoal import testing
 
@@ -32,22 +32,20 @@ def main(keys: int = 1_000_000) -> None:
         for at in range(0, keys, STEP_KEYS):
             source.call("DEBUG", "POPULATE", min(STEP_KEYS, keys - at), f"key{at // STEP_KEYS}")
 
-        def measure(verb: str, *options: str) -> Any:
+        def measure(verb: str, *options: str) -> None:
             argv = ["cluster", verb, source.address, "--addr", target.nodes[0].address, "--json", *options]
             before_s, start_s = cpu_s(pids), time.monotonic()
             with subprocess.Popen([CTL, *argv], stdout=subprocess.PIPE) as ctl:
                 output = ctl.stdout.read()
                 _, status, usage = os.wait4(ctl.pid, 0)
             assert status == 0, output
-            print(
-                f"{verb} of {keys:,} keys: {time.monotonic() - start_s:.1f} s; "
-                f"CPU of ctl {usage.ru_utime + usage.ru_stime:.1f} s, "
-                f"of the nodes {cpu_s(pids) - before_s:.1f} s; "
-                f"ctl's peak memory {usage.ru_maxrss * RSS_UNIT_BYTES / 1e6:.0f} MB"
-            )
-            return json.loads(output)
+            times_s = time.monotonic() - start_s, usage.ru_utime + usage.ru_stime, cpu_s(pids) - before_s
+            peak = f"{usage.ru_maxrss * RSS_UNIT_BYTES / 1e6:.0f} MB"
+            pause = f"{json.loads(output)['paused_ms']} ms" if verb == "import" else ""
+            print(row(verb, *(f"{each:.1f} s" for each in times_s), peak, pause))
 
-        print(f"paused for {measure('import', '--cutover', '--yes')['paused_ms']} ms")
+        print(heading(f"{keys:,} keys", "duration", "ctl's CPU", "nodes' CPU", "ctl's peak memory", "pause"))
+        measure("import", "--cutover", "--yes")
         measure("verify")
 
 
