@@ -192,9 +192,10 @@ cdef class Reservations:
         _note_use(self)
         self._fences[client], client.has_state = lease_ms, True
 
-    def seal(self, client):
-        """Returns whether the client's fence has held until now."""
+    def seal(self, client, lease_ms):
+        """Also renews the client's fence. Returns whether that has held until now."""
         if client in self._fences:
+            self._fences[client] = lease_ms
             self._sealed.add(client)
         return client in self._fences
 

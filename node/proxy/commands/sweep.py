@@ -11,12 +11,15 @@ it on all of them**:
 2. Each fence is sealed against arriving keys. Sealing it earlier would keep a MIGRATE from ending.
 3. Each node runs the request and ends its fence, so a slow shard holds up no other.
 
-Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster.
+The first attempt assumes that no slot is open, so it waits for no MIGRATE, and seals each fence at once.
+
+Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster,
+and any primary may be importing their keys.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial, reduce
 from operator import or_
 from typing import NamedTuple
@@ -111,11 +114,11 @@ class Sweep:
         if is_change:
             self._find_moves(await self._ask_all(self._survey))
         moves: dict[Address, set[bytes]] = {}
-        if self._cluster.has_transactions or (self._uses_keys and self._importers):
-            for node in self._nodes:
-                await self._fence(node)
-            if self._uses_keys:
-                moves = self._find_moves(await self._ask_all(self._survey))
+        has_moves = self._uses_keys and bool(self._importers)
+        for node in self._nodes if has_moves or self._cluster.has_transactions else ():
+            await self._fence(node, b"DRAIN" if has_moves else b"SEAL")
+        if has_moves:
+            moves = self._find_moves(await self._ask_all(self._survey))
         answers = await self._ask_all(partial(self._run_at, moves, is_change=is_change))
         if self._find_moves(answers) != moves and self._with_digests:
             raise _RetryError
@@ -132,11 +135,14 @@ class Sweep:
                 self._importers.add(target)
                 for node in (source, target):
                     moves.setdefault(node, set()).add(slot)
-        lacks_fences = self._uses_keys and not (known or self._cluster.has_transactions)
-        if moves and (lacks_fences or not moves.keys() <= answers.keys()):
+        if self._uses_keys and _has_foreign_owner(answers.values()):
+            for node in self._cluster.topology.others(with_replicas=False):
+                self._importers.add(node)
+                moves.setdefault(node, set())
+        if moves and ((self._uses_keys and not known) or not moves.keys() <= answers.keys()):
             raise _NewImporterError if len(self._importers) > known else _RetryError
         for link in map(self._cluster.pool.links.get, moves if self._uses_keys else ()):
-            if link is not None and link.is_native and not self._stops_keys(link):
+            if link is not None and link.is_native and moves[link.node] and not self._stops_keys(link):
                 raise _RetryError(_OLD_NODE)
         former = self._importers - moves.keys()  # one of them may be a replica by now
         self._nodes = [node for node in self._nodes if answers[node].slots or node not in former]
@@ -174,21 +180,24 @@ class Sweep:
             raise NoLinkError(link)
         return link
 
-    async def _fence(self, node: Address) -> None:
+    async def _fence(self, node: Address, next_step: bytes) -> None:
         try:
             link = await self._link_to(node)
             if link.is_native:
                 self._fenced.add(link)
-                fence = self._requests.encode(b"_RESERVE", b"FENCE", b"%d" % self._cluster.sender.lease_ms())
-                await self._call(link, [fence, self._requests.drain] if self._stops_keys(link) else [fence])
+                steps = [b"FENCE", next_step] if self._stops_keys(link) else [b"FENCE"]
+                await self._call(link, [self._encode_step(step) for step in steps])
         except (NoLinkError, PartFailedError) as failed:
             _raise_for([failed.reply])
+
+    def _encode_step(self, step: bytes) -> bytes:
+        return self._requests.encode(b"_RESERVE", step, b"%d" % self._cluster.sender.lease_ms())
 
     async def _survey(self, link: PoolLink) -> Answer:
         """Asks for the node's slots, and seals its fence if it has one."""
         if not link.is_native:
             return Answer(OK, self._slots_of(link.node), {}, None, array([]))
-        seal = [self._requests.seal] if self._is_fenced(link) and self._stops_keys(link) else []
+        seal = [self._encode_step(b"SEAL")] if self._is_fenced(link) and self._stops_keys(link) else []
         coverage, *held = await self._call(link, [self._requests.encode(b"_COVERAGE"), *seal])
         if held not in ([], [ONE]):
             raise NoLinkError  # the fence has expired
@@ -231,6 +240,10 @@ class Sweep:
         return SlotSet() if member is None else member.slots
 
 
+def _has_foreign_owner(answers: Iterable[Answer]) -> bool:
+    return any(answer.slots and answer.key_count is None for answer in answers)
+
+
 def _raise_for(failures: list[bytes | None]) -> None:
     """A failure is a node's error, or None if it has not answered."""
     checked([reply for reply in failures if reply is not None and refusal_in(reply, 0) is None])
@@ -252,7 +265,8 @@ async def change_every_shard(
     """Runs a request that may be repeated, and returns all its replies. Raises PartFailedError."""
     sweep = Sweep(cluster, argv, uses_keys=uses_keys, harmless=harmless)
     try:
-        await sweep.run(is_change=True)
+        if _has_foreign_owner(await sweep.run(is_change=True)) and uses_keys:
+            await sweep.run(is_change=True)  # without a fence, it may have moved a key behind the first run
     except PartFailedError as failed:
         if sweep.changes and not failed.reply.startswith(b"-UNCONFIRMED"):
             raise PartFailedError(_PARTLY_DONE + failed.reply[1:]) from None

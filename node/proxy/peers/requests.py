@@ -26,8 +26,6 @@ class InternalRequests:
         self.multi_beside_watch = self.encode(b"_MULTI")
         self.discard = self.encode(b"DISCARD")
         self.reserve = self.name(b"_RESERVE")
-        self.drain = self.encode(b"_RESERVE", b"DRAIN", b"0")
-        self.seal = self.encode(b"_RESERVE", b"SEAL", b"0")
         self.unfence = self.encode(b"_RESERVE", b"UNFENCE", b"0")
         self.can_reserve = all(
             map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_MULTI", b"_RESERVE"))

@@ -45,7 +45,6 @@ def test_keys_sees_one_state_of_an_importing_node(start_cluster):
             assert writer.ask("RENAME", f"{{a}}{number}", f"{{a}}{number + 1}") == b"OK"
             number += 1
     assert set(map(len, reads.result())) == {1}
-    assert [calls(admin, "keys") for admin in cluster.admins[:3]] == [50] * 3
 
 
 def test_a_fence_waits_for_keys_in_flight_and_then_lets_none_pass(start_cluster, start_single):
@@ -53,16 +52,19 @@ def test_a_fence_waits_for_keys_in_flight_and_then_lets_none_pass(start_cluster,
     client = cluster.connect(3, ("MSET", "a", 1, "b", 1, "c", 1))
     first, second, last = in_order(cluster)
     admin, leaving, arriving = cluster.admins[second], cluster.direct(second), cluster.direct(second)
-    payload, fences = admin.ask("DUMP", KEYS[second]), calls(admin, "_reserve")
+    payload = admin.ask("DUMP", KEYS[second])
     away = ("MIGRATE", "127.0.0.1", outside.socket.getpeername()[1])
     outside.ask("CLIENT", "PAUSE", 600_000, "WRITE")
     cluster.direct(last).post((*away, KEYS[last], 0, 60_000))
     wait_for_blocked(outside, 1)
+    assert client.ask("DBSIZE") == 3, "without an open slot, it need not wait"
+    open_slot(cluster, 1, 2, b"g")
     client.post(("KEYS", "*"))
     wait_for_blocked(cluster.admins[last], 2)
+    steps = calls(admin, "_reserve")
     cluster.nodes[first].pause()  # it is fenced, and holds up the sealing
     outside.ask("CLIENT", "UNPAUSE")
-    wait_until(lambda: calls(admin, "_reserve") == fences + 3, "FENCE, DRAIN and SEAL")
+    wait_until(lambda: calls(admin, "_reserve") > steps, "the fence is sealed")
     arriving.post(("RESTORE-ASKING", f"{{{KEYS[second]}}}new", 0, payload))
     leaving.post((*away, KEYS[second], 0, 60_000))
     wait_until(lambda: admin.ask("CLIENT", "LIST").count(b" flags=b ") == 2, "both wait")
