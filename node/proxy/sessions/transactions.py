@@ -15,7 +15,8 @@ from typing import Any
 from node.proxy.forwarding.rounds import send
 from node.proxy.forwarding.splitting import Part, Pieces
 from node.proxy.peers.pool import PoolLink
-from node.proxy.peers.topology import Address
+from node.proxy.peers.refusals import refusal_in
+from node.proxy.peers.topology import Address, Topology
 from node.proxy.sessions.base import BaseSession
 from node.proxy.sessions.errors import across_slots
 from node.proxy.sessions.lineages import SlotTransfer
@@ -96,26 +97,43 @@ def plan_exec(session: BaseSession, pieces: Pieces, slot: int | None, is_write: 
     rounds = scatter.transaction(watch, has_one_slot)
     if watch is not None:
         scatter.redirects, scatter.asks = watch.redirects, bool(watch.redirects)
-        link = next(iter(watch.links.values()))
-        if has_one_slot and link is not None and not (link.is_native and link.pool.requests.can_reserve):
-            rounds = _without_reservation(watch, link, set(pieces.keys()), rounds)
+        if watch.redirects or not all(map(_can_reserve, watch.used)):
+            rounds = _after_checking_routes(session.deps.links.topology, watch, pieces.keys(), rounds)
         for key, watched_slot in watch.keys.items():
             pieces.add_watched(key, watched_slot)
     return rounds
 
 
-def _without_reservation(
-    watch: WatchedKeys, link: PoolLink, queued_keys: set[bytes], rounds: Iterator[object]
-) -> Generator[object, Any, None]:
-    """A plain EXEC is routed by its queued keys alone. So it must fail if the watched ones may be elsewhere.
+def _can_reserve(link: PoolLink) -> bool:
+    return link.is_native and link.pool.requests.can_reserve
 
-    An importing node takes any key after ASKING, but the owner has redirected only the watched ones.
+
+def _after_checking_routes(
+    topology: Topology, watch: WatchedKeys, queued: dict[bytes, int], rounds: Iterator[object]
+) -> Generator[object, Any, None]:
+    """Fails the watch unless each slot's owner still sends its keys to the node that watches them.
+
+    An importing node takes any key after ASKING, even one that the owner serves. And without a reservation,
+    EXEC is routed by its queued keys alone, although the watched ones may have been created elsewhere.
     """
-    requests, asks = link.pool.requests, bool(watch.redirects)
-    may_run = not asks or queued_keys <= watch.keys.keys()
-    if may_run and not watch.keys.keys() <= queued_keys:
-        [replies] = yield [(link, requests.asking * asks + requests.encode(b"WATCH", *watch.keys), 1 + asks)]
-        may_run = replies is not None and replies[-1] == OK
-    if not may_run:
-        watch.links = dict.fromkeys(watch.links)
+    for slot, link in list(watch.links.items()):
+        if link is None:
+            break
+        owner = topology.owner(slot) if slot in watch.redirects else link.node
+        if owner == link.node and (_can_reserve(link) or watch.keys.keys() <= queued.keys()):
+            continue
+        named = watch.keys if owner == link.node else watch.keys | queued
+        replies = None
+        if owner is not None and (asked := link.pool.links.get(owner)) is not None:
+            watch.used.add(asked)
+            keys = [key for key, its_slot in named.items() if its_slot == slot]
+            [replies] = yield [(asked, link.pool.requests.encode(b"WATCH", *keys), 1)]
+        if replies is None or (owner if replies == [OK] else _named_in(topology, replies[0])) != link.node:
+            watch.links[slot] = None
+            break
     yield from rounds
+
+
+def _named_in(topology: Topology, reply: bytes) -> Address | None:
+    refusal = refusal_in(reply)
+    return topology.named(*refusal.node) if refusal and refusal.node else None

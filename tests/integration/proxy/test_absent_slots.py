@@ -323,3 +323,28 @@ def test_an_importing_redis_gets_only_the_keys_that_the_owner_lacks(beside_redis
         node.call("CLUSTER", "SETSLOT", SLOT, "STABLE")
     ours.call("SET", "c", 1)
     assert watcher.pipeline(("MULTI",), ("PING",), ("EXEC",))[-1] is None
+
+
+def test_a_flush_reaches_a_node_that_imports_its_first_slot_from_redis(beside_redis):
+    setup, client, _ = beside_redis
+    redis, ours = setup.nodes
+    assert client.ask("SET", "c", 1) == b"OK"
+    open_between(redis, ours)
+    redis.call("MIGRATE", "127.0.0.1", ours.port, "c", 0, 60_000)
+    assert client.pipeline(("KEYS", "*"), ("FLUSHALL",), ("GET", "c")) == [[b"c"], b"OK", None]
+
+
+@pytest.mark.parametrize("others", [(), ("a",)], ids=["one slot", "two slots"])
+def test_a_watch_at_the_importer_ends_if_only_the_owner_gives_up_the_move(start_cluster, others):
+    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    open_slot(cluster, 1, 2)
+    watchers = [cluster.connect(number, ("WATCH", "c", *others)) for number in range(4)]
+    for watcher in watchers:
+        assert watcher.pipeline(("MULTI",), ("DEL", "c"), ("EXEC",), ("WATCH", "c", *others))[-2] == [0]
+    set_slot(cluster.admins[1], SLOT, "STABLE")
+    assert cluster.admins[1].ask("SET", "c", 100) == b"OK"
+    for number, watcher in enumerate(watchers):
+        assert watcher.pipeline(("MULTI",), ("INCR", "c"), ("EXEC",))[-1] is None
+        assert cluster.admins[1].ask("INCR", "c") == 101 + number
+        assert watcher.pipeline(("MULTI",), ("EXISTS", "c"), ("EXEC",))[-1] == [1], "no watch is left"
+    assert cluster.admins[2].ask("DBSIZE") == 0
