@@ -38,14 +38,34 @@ echo "$status"
 """
 
 
+def directives(first: str) -> str:
+    [block] = re.findall(rf"^{first} [^`]*", PAGE.read_text(), re.MULTILINE)
+    return block
+
+
+@pytest.mark.extended
+def test_three_durable_nodes_keep_a_default_pipeline_whole(
+    typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
+) -> None:
+    configuration = directives("cluster-enabled") + directives("min-replicas-to-acknowledge")
+    (tmp_path / "node.conf").write_text(configuration)
+    client = "redis.Redis('10.0.0.2', 7379, password='SECRET', socket_timeout=60)"
+    write = f'python -c "import redis; {client}.pipeline().set(1, 1).set(2, 2).execute()"'
+    machines = MACHINES.replace("?-????", "[1-3]-7000")
+    script = f"{machines}{typed(PAGE, 'Three durable nodes')}{write}{STATUS}"
+    assert "3 voters" in run_typed(script, tmp_path, private_network)
+    logs = [path.read_bytes() for path in tmp_path.glob("*/appendonlydir/*.incr.aof")]
+    commands = [b" ".join(re.findall(rb"\n(MULTI|SET|EXEC)\r", log)) for log in logs]
+    assert commands.count(b"MULTI SET SET EXEC") >= 2
+
+
 @pytest.mark.extended
 def test_every_line_for_several_machines_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:
     """Each machine is an address of a network of the test's own."""
-    [configuration] = re.findall(r"^cluster-enabled yes\n[^`]*", PAGE.read_text(), re.MULTILINE)
-    (tmp_path / "node.conf").write_text(configuration)
-    script = typed("docs/operations.md") + typed("docs/resizing.md")
+    (tmp_path / "node.conf").write_text(directives("cluster-enabled"))
+    script = typed(PAGE).replace(typed(PAGE, "Three durable nodes"), "") + typed("docs/resizing.md")
     reported = run_typed(f"{MACHINES}{script}\n{STATUS}", tmp_path, private_network)
     assert "10.0.0.3:7001 is primary in place of 10.0.0.1:7000" in reported
     status = reported.rpartition("\ncluster ")[2]
