@@ -19,6 +19,7 @@ class Duration(click.ParamType[float]):
     """The limits, the result and a bare number are all in `unit`. With `whole`, the result is an int.
 
     `needs_unit` refuses bare numbers, for options where nobody would think of seconds.
+    `inf` is a bare number, so it passes unless there is a maximum or the result is `whole`.
     """
 
     name = "duration"
@@ -37,7 +38,7 @@ class Duration(click.ParamType[float]):
         text, units = str(value).strip(), _UNIT_NAMES[self.unit]
         if text.startswith("-") and self._amount(text[1:]) > 0:
             self.fail("a duration cannot be negative", param, ctx)
-        if not math.isfinite(amount := self._amount(text)):
+        if math.isnan(amount := self._amount(text)) or (self.whole and math.isinf(amount)):
             bare = "" if self.needs_unit else f", or a number of {units}"
             self.fail(f"{text!r} is not a duration. Write {DURATION_FORMS}{bare}", param, ctx)
         if amount < self.least:

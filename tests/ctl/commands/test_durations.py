@@ -21,7 +21,8 @@ PLAIN_NUMBERS = re.compile(
 
 @pytest.fixture(scope="module")
 def options() -> list[click.Parameter]:
-    return [each for ctx in verb_contexts(click.Context(cli)) for each in ctx.command.params]
+    root = click.Context(cli, **cli.context_settings)  # each verb caches its first help option
+    return [each for ctx in verb_contexts(root) for each in ctx.command.params]
 
 
 def test_no_duration_is_a_plain_number(options: list[click.Parameter]) -> None:
@@ -58,10 +59,17 @@ def test_every_duration_takes_a_unit_and_keeps_that_of_bare_numbers(options: lis
         ("1w", 604_800),
         ("0", 0),
         ("1e3", 1000),
+        ("inf", float("inf")),
     ],
 )
 def test_forms(text: str, seconds: float) -> None:
     assert Duration()(text) == seconds
+
+
+@pytest.mark.parametrize("kind", [Duration(0, 60), Duration(whole=True), Duration(needs_unit=True)])
+def test_inf_is_only_for_unlimited_numbers(kind: Duration) -> None:
+    with pytest.raises(click.BadParameter):
+        kind("inf")
 
 
 def test_whole_milliseconds_are_exact_integers() -> None:

@@ -54,7 +54,7 @@ def parse_calendar_time(text: str, archived_ms: range, local_zone: tzinfo | None
         day = _days(text, archived_ms, local_zone)[-1]
         raise _ambiguous(text, "it has no time of day", [f"{day}T00:00:00Z", f"{day}T23:59:59Z"])
     day_text = (text[: found.start()] + text[found.end() :]).strip(" ,").lower()
-    clock = _clock(found, has_date=bool(day_text))
+    clock = _clock(found, has_year=bool(re.search(r"\d{4}", day_text)))
     is_local = found["zone"] or found["am_pm"] or day_text in _DAYS_AGO
     zones = [clock.tzinfo] if clock.tzinfo else [local_zone] if is_local else [local_zone, UTC]
     by_zone = []
@@ -90,22 +90,19 @@ def _only_reading(found: re.Match[str], by_zone: list[dict[int, str]]) -> int:
     raise _ambiguous(found.string, " and ".join(reasons), (candidates[time_ms] for time_ms in latest))
 
 
-def _clock(found: re.Match[str], *, has_date: bool) -> time:
+def _clock(found: re.Match[str], *, has_year: bool) -> time:
     offset = "+00" if found["utc"] else found["offset"] or ""
-    moment = parser.parse(f"2000-01-01T{found['clock'].replace(',', '.')}{found['am_pm'] or ''} {offset}")
-    behind = -(moment.utcoffset() or timedelta())
-    is_timestamp = found["iso"] or (has_date and found["seconds"])
-    if re.fullmatch(r"-\d\d(:\d\d)?", offset) and not is_timestamp:
-        # A range ends later, or soon after midnight. Hardly anyone lives under three hours behind UTC.
-        start = timedelta(hours=moment.hour, minutes=moment.minute)
-        if found["am_pm"] or not timedelta(hours=3) <= behind <= start:
-            raise UsageError(
-                f"'{one_line(found.string)}' is ambiguous: it looks like a range of times",
-                "Give one time, or write a zone offset with four digits and no colon, such as -0500.",
-            )
-    if not timedelta(hours=-14) <= behind <= timedelta(hours=12):
+    if re.fullmatch(r"-\d\d(:\d\d)?", offset) and not (has_year or found["seconds"]):
+        raise UsageError(
+            f"'{one_line(found.string)}' is ambiguous: it looks like a range of times",
+            "Give one time. With a zone offset, add the full date or write four digits, such as -0500.",
+        )
+    clock = parser.parse(f"2000-01-01T{found['clock'].replace(',', '.')}{found['am_pm'] or ''}").time()
+    # dateutil would take +00 for the local zone if that is named UTC, as with TZ=UTC-8.
+    clock = time.fromisoformat(f"{clock}{offset}")
+    if not timedelta(hours=-12) <= (clock.utcoffset() or timedelta()) <= timedelta(hours=14):
         raise ValueError(offset)
-    return moment.timetz()
+    return clock
 
 
 def _days(text: str, archived_ms: range, zone: tzinfo | None) -> list[date]:

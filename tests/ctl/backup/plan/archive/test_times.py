@@ -1,4 +1,5 @@
 import re
+import time
 from dataclasses import replace
 from zoneinfo import ZoneInfo
 
@@ -43,10 +44,24 @@ def candidates(error):
         "Wed 01 Jul 2026 14:00:00 CEST", "Wed, 01 Jul 2026 14:00:00 +0200", "Wed Jul 1 09:00:00 -03 2026",
         "2:00pm", "2 PM", "Today at 14:00", "14:00 today", "July 1, 2026, 2pm", "2pm Jul 1", "1 Jul 12:00Z",
         "2026-07-01T02:00-10:00", "2026-07-01 02:00:00-10:00", "02:00-1000", "2026-07-01 07:00-05:00",
+        "2026-07-01 03:00-09:00", "2026-07-01 04:00 -08", "2026-07-01 12:00-00:00", "1 Jul 2026 9:30-02:30",
+        "07:00:00-05:00",
     ],
 )  # fmt: skip
 def test_forms(text):
     assert parse(text) == NOON
+
+
+@pytest.mark.parametrize("zone", ["UTC-8", "UTC+3", "GMT-2"])
+def test_utc_is_not_a_local_zone_of_that_name(zone, monkeypatch):
+    texts = ["2026-07-01T12:00:00.000Z", "2026-07-01 12:00+00:00", "12:00 GMT", "Wed Jul 1 12:00:00 UTC 2026"]
+    try:
+        with monkeypatch.context() as patch:
+            patch.setenv("TZ", zone)
+            time.tzset()
+            assert {parse_time(text, NOW, INDEX) for text in texts} == {NOON}
+    finally:
+        time.tzset()
 
 
 def test_latest_is_the_end_of_the_archive():
@@ -75,8 +90,10 @@ def test_invalid_times(text):
         parse(text)
 
 
-@pytest.mark.parametrize("day", ["", "yesterday ", "2026-07-01 "])
-@pytest.mark.parametrize("text", ["09:30-10:00", "9:30-10", "14:30-15:00", "23:30-00:30", "2:30pm-04:00"])
+@pytest.mark.parametrize("day", ["", "yesterday ", "1 Jul "])
+@pytest.mark.parametrize(
+    "text", ["09:30-10:00", "9:30-10", "14:30-15:00", "23:30-00:30", "22:00-06:00", "2:30pm-04:00"]
+)
 def test_a_range_is_not_an_offset(day, text):
     with pytest.raises(UsageError, match="looks like a range"):
         parse(day + text)
