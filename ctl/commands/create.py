@@ -42,6 +42,7 @@ from ctl.execute.fleet import Credentials, Fleet
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.cluster import server_command
 from ctl.execute.local.node_conf import ZONE, Directive, parse_options, with_password
+from ctl.execute.local.open_access import OPEN, is_open_despite_password
 from ctl.execute.local.start import start_nodes
 from ctl.execute.missed_rotation import require_rotated
 from ctl.execute.only_copy import own_libraries
@@ -229,6 +230,7 @@ def _make_of_running(
 
 def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
     there = existing_local(spec) if opts.if_missing else None
+    is_open = False
     with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
         if there is None:
             cluster, snapshot = run(lambda: create_local(spec, on_event, timeout_s=opts.timeout_s))
@@ -243,12 +245,16 @@ def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
             if spec.credentials.password not in (None, there.credentials.password):
                 how = "rotate-password" if there.credentials.password else "set-config --stdin requirepass"
                 on_event(Note(f"The given password was not set; use `ctl cluster {how}`."))
+            running = [view.address for view in snapshot.views]
+            if is_open := run(lambda: is_open_despite_password(there.credentials, running)):
+                on_event(Note(OPEN))
+    login = cluster.credentials
     created.show_local(
         snapshot,
         cluster.directory,
         notes,
-        has_tls=cluster.credentials.tls is not None,
-        has_password=bool(cluster.credentials.password) and cluster.credentials.user in (None, "default"),
+        has_tls=login.tls is not None,
+        has_password=bool(login.password) and login.user in (None, "default") and not is_open,
         named=named,
         as_json=opts.as_json,
     )

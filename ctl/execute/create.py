@@ -21,6 +21,7 @@ from ctl.execute.local.adopt import without_data
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.limits import read_limits
 from ctl.execute.local.node_conf import Directive, unquoted
+from ctl.execute.local.open_access import require_password
 from ctl.execute.local.proxy_port import proxy_ports, proxy_ports_of, require_for_new, wait_listening
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import servers_of
@@ -210,6 +211,7 @@ async def _start_and_join(
                 "Allow more time with --timeout.",
             ) from None
         on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
+        await require_password(cluster, on_event)
         nodes = await ask_empty(fleet, cluster.addresses)
     witnesses = [nodes.pop()] if spec.witness else []
     layout = with_voters(plan_layout(nodes, spec.replicas), witnesses, spec.voters)

@@ -18,6 +18,7 @@ from ctl.execute.local.cluster import LocalCluster, LocalNode
 from ctl.execute.local.includes import copy_included_edits
 from ctl.execute.local.node_conf import Directive, MonitorConfig, render_sentinel, render_server
 from ctl.execute.local.old_files import protect_replicas
+from ctl.execute.local.open_access import require_password
 from ctl.execute.local.reservations import reserved_directory, reserved_ports
 from ctl.execute.local.versions import record_versions
 from ctl.execute.missed_rotation import require_rotated
@@ -137,6 +138,8 @@ async def start_watched(
                 ports.require_free(cluster.host, [node.port for node in nodes])
                 await protect_replicas(cluster, nodes, fleet, on_event)
                 cluster = await _launch(cluster, servers, "server", fleet, on_event)
+                if cluster.phase == "creating":
+                    await require_password(cluster, on_event)
                 # A sentinel asks a primary for its replicas when it connects, and then every ten seconds.
                 await _until_followed(cluster, fleet, on_event)
                 sentinels = [node for node in nodes if node.is_sentinel]

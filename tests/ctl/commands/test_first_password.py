@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -195,3 +196,19 @@ def test_create_says_that_an_existing_cluster_gets_no_password(ctl: Any, create:
     said = ctl("create", "--if-missing", "--nodes", "1", "--replicas", "0", "--password", "late")
     assert "password was not set" in said
     assert "PASSWORD@" not in said
+
+
+def test_create_notices_that_an_acl_file_leaves_the_nodes_open(
+    ctl: Any, watched: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    (acl := tmp_path / "users.acl").write_text("user app on >pw ~* &* +@all\n")
+    port = free_run(5)
+    create = ("create", "--password=pw", f"--node-option=aclfile={acl}", f"--base-port={port}")
+    assert "has no effect" in watched(*create, "--replicas=1", f"--sentinel-port={port + 2}", status=1)
+    single = (*create, "--nodes=1", "--replicas=0")
+    assert "has no effect" in ctl(*single, "--user=default", status=1)
+    assert not ctl.cluster.running
+    for _ in ("new", "existing"):
+        said = ctl(*single, "--user=app", "--if-missing")
+        assert "can connect without a password" in said
+        assert "PASSWORD@" not in said
