@@ -185,30 +185,35 @@ def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
     assert client.mget("untouched", "last", "rewritten") == ["old", None, "new"]
 
 
-@runs("A mistaken FLUSHALL without an archive", 0, 1, 2, 3)
+@runs("A mistaken FLUSHALL without an archive", 0, 1, 2, 3, 4)
 def test_a_flush_is_undone_from_the_append_only_files(
     cluster: Cluster, client: Any, recipe: Run, tmp_path: Path
 ) -> None:
     """One copy is cut at the command, the other by time."""
-    old, new = {f"key:{n}": "old" for n in range(100)}, {"key:0": "new", "later": "new"}
+    old, new = {f"key:{n}": "old" for n in range(100)}, {"key:0": "new"}
+    new |= dict.fromkeys("abc", "FLUSHALL")
     for node in cluster.nodes:  # everysec postpones writes on a slow disk
         node.call("CONFIG", "SET", "appendfsync", "always")
     client.mset(old)
     before_s = int(time.time())
     wait_until(lambda: time.time() > before_s + 1.1, "the next second begins")
-    client.flushall()
+    with redis.Redis.from_url(cluster.nodes[0].url) as first:
+        first.pipeline().flushall().function_flush().execute()
+    client.flushall(asynchronous=True)
     client.mset(new)
     recipe(cluster)
     for name, node in zip("ab", cluster.nodes, strict=True):
         assert node.call("CONFIG", "GET", "auto-aof-rewrite-percentage")[1] == b"0"
         shutil.copytree(node.directory / "appendonlydir", tmp_path / "rescue" / name)
-    recipe(cluster, FILE=str(max(tmp_path.glob("rescue/a/*.incr.aof"))))
+    file = str(max(tmp_path.glob("rescue/a/*.incr.aof")))
+    *_, mistake, _repeated = recipe(cluster, FILE=file).split()
+    recipe(cluster, FILE=file, OFFSET=mistake)
     recipe(cluster, NAME="b", BEFORE=str(before_s))
     recipe(cluster)
     assert {key: client.get(key) for key in client.scan_iter()} == old | new
 
 
-@runs("A mistaken FLUSHALL without an archive", 4)
+@runs("A mistaken FLUSHALL without an archive", 5)
 def test_a_flush_is_undone_from_a_backup(cluster: Cluster, client: Any, recipe: Run, shell: Run) -> None:
     client.mset({"a": "old", "b": "old"})
     shell("ctl cluster backup saved", cluster)
@@ -303,11 +308,18 @@ def lock_out_replica(cluster: Cluster) -> Any:
     return replica
 
 
-@runs("ShoalReplicaNotLinked")
+@runs("ShoalReplicaNotLinked", 0, 0, 0)
 def test_a_replica_gets_the_new_password(three: Cluster, recipe: Run) -> None:
     replica = lock_out_replica(three)
-    recipe(three, SHOAL_PASSWORD=PASSWORD)
+    recipe(three, NODE=replica.address, REPL_PASSWORD=PASSWORD)
     wait_until(lambda: info(replica, "master_link_status") == "up", "the link is up")
+
+    for node in three.nodes:
+        node.call("ACL", "SETUSER", "repl", "on", ">own", ">next", "+psync", "+replconf", "+ping")
+        node.call("CONFIG", "SET", "masteruser", "repl", "masterauth", "own")
+    for given, kept in ((PASSWORD, b"own"), ("next", b"next")):
+        recipe(three, NODE=replica.address, REPL_PASSWORD=given)
+        assert {node.call("CONFIG", "GET", "masterauth")[1] for node in three.nodes} == {kept}
 
 
 @runs("ShoalFullSynchronisations")
