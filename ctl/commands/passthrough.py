@@ -52,15 +52,20 @@ class PassthroughVerb(Verb):
                         return super().parse_args(ctx, options)  # click reports the missing value
                     options.append(value)
             elif argument.startswith("-") and not passed:
+                if re.match(r"-[a-z]+h", argument) and argument != args[-1] and not ctx.resilient_parsing:
+                    # click would take -xh HOST for --help, and exit with 0.
+                    raise click.UsageError(f"no such option: {name}; write each short option separately", ctx)
                 options.append(argument)  # click reports the unknown option
-            elif not ctx.resilient_parsing and (
-                (meant := [each for each in meant_options(name, self) if each not in self.leading_only])
-                or _is_foreign_option(name)
-            ):
-                remedy = f"write {meant[0]}" if meant else "see --help for those of this verb"
+            elif not ctx.resilient_parsing and (remedy := self.remedy_for(name, passed)):
                 raise click.UsageError(
                     f"{name} looks like an option: {remedy}, or put -- before it to pass it on", ctx
                 )
             else:
                 passed.append(argument)
         return super().parse_args(ctx, [*options, "--", *passed])
+
+    def remedy_for(self, name: str, passed: list[str]) -> str:  # noqa: ARG002
+        """What to do about an argument that follows `passed`. Empty unless it resembles an option."""
+        if meant := [each for each in meant_options(name, self) if each not in self.leading_only]:
+            return f"write {meant[0]}"
+        return "see --help for those of this verb" if _is_foreign_option(name) else ""

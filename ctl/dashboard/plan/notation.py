@@ -99,16 +99,21 @@ def parse_search(text: str) -> Search:
     r"""Reads a search both as a name and as a pattern, since `user[1]` may be either. Raises UsageError.
 
     A backslash that escapes nothing, as in `App\Models\*`, shows that all of them are meant literally.
+    `App\*` is both the name `App*` and a pattern for the names that start with `App\`.
     """
     typed = utf8(text)
     is_plain = any(not byte and (char.isalnum() or not char) for byte, char in _ESCAPE.findall(typed))
-    pattern = typed.replace(b"\\", b"\\\\") if is_plain else parse_pattern(text)
+    plain = typed.replace(b"\\", b"\\\\")
+    pattern = plain if is_plain else parse_pattern(text)
     names = [typed] if b"[" in typed or b"\\" in typed else []  # otherwise the pattern matches it
     with suppress(UsageError):
         names += [unescape(text)] if names else []
     if _WILDCARD.search(_ESCAPE.sub(b"", pattern)):
         return Search(sorted({*names}), pattern)
-    return Search(sorted({*names, re.sub(rb"(?s)\\(.)", rb"\1", pattern)}), b"")
+    escapes_only_stars = {char for _, char in _ESCAPE.findall(typed)} == {b"*"}
+    return Search(
+        sorted({*names, re.sub(rb"(?s)\\(.)", rb"\1", pattern)}), plain if escapes_only_stars else b""
+    )
 
 
 def parse_number(text: str, what: str, limit: int = 2**63) -> int:

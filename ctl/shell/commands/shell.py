@@ -34,11 +34,12 @@ from ctl.shell.plan.table import Argv
 from ctl.shell.render import replies
 
 SCAN_COUNT = 1000
+_SCAN_OPTIONS = ("--scan", "--pattern", "--count")
 _ADDRESS = re.compile(r"(\S+:)?\d+|\w+://.*").fullmatch
 
 
 class ShellVerb(PassthroughVerb):
-    leading_only = ("-h", "--scan", "--pattern", "--count")
+    leading_only = ("-h", *_SCAN_OPTIONS)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[URLS_SELECT_DATABASE] = True
@@ -49,6 +50,12 @@ class ShellVerb(PassthroughVerb):
             except click.UsageError as error:
                 raise click.UsageError(error.message, ctx) from None
         return super().parse_args(ctx, args)
+
+    def remedy_for(self, name: str, passed: list[str]) -> str:
+        """--pattern and --count are data, as in redis-cli, unless their value would be deleted as a key."""
+        if name == "--scan" or (name in _SCAN_OPTIONS and passed[0].lower() in ("del", "unlink")):
+            return "list keys with --scan and no command"
+        return super().remedy_for(name, passed)
 
 
 @click.command("shell", cls=ShellVerb, example="ctl shell --db 1 HGETALL user:7")

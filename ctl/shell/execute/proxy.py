@@ -6,8 +6,9 @@ import math
 
 import trio
 
+from ctl.execute.identity import IdentityError
 from ctl.plan.proxy import PORT, TLS_PORT, TRANSACTIONS, has_transactions, proxy_addresses
-from ctl.shell.execute.connections import Connection, Pool
+from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, not_run
 from ctl.shell.execute.topology import Topology
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import LinkError, ReplyError
@@ -26,11 +27,21 @@ class NoProxyError(ReplyError):
         )
 
 
+class SilentProxyError(NoAnswerError):
+    """The request was not sent, because the proxy port does not answer."""
+
+
 class ProxyPort:
     def __init__(self, topology: Topology, pool: Pool) -> None:
         self._topology = topology
         self._pool = pool
         self._due_at = -math.inf
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the shell cannot tell if there is a port, as for a user without INFO."""
+        view = self._topology.view
+        return not (view and view.info and self._topology.nodes)
 
     @property
     def is_offered(self) -> bool:
@@ -47,7 +58,7 @@ class ProxyPort:
         return self.is_offered and trio.current_time() >= self._due_at
 
     async def connect(self) -> Connection:
-        """Raises NoProxyError, or ReplyError if the port refuses a setting."""
+        """Raises NoProxyError, SilentProxyError, or ReplyError if the port refuses a setting."""
         topology, started = self._topology, trio.current_time()
         try:
             return await self._pool.get_proxy(self._address(), topology.nodes)
@@ -58,12 +69,14 @@ class ProxyPort:
             return await self._pool.get_proxy(self._address(), topology.nodes)
         except LinkError as error:
             self._due_at = started + BACKOFF_FACTOR * (trio.current_time() - started)
-            raise NoProxyError(f"it cannot be reached ({error})") from error
+            if isinstance(error, IdentityError):
+                raise NoProxyError(f"it cannot be reached ({error})") from error
+            raise SilentProxyError(not_run(f"the proxy port {error}").text) from error
 
     def _address(self) -> Address:
         """That of the node which answered last. Raises NoProxyError."""
         view, is_secure = self._topology.view, self._topology.credentials.tls is not None
-        if not (view and view.info and self._topology.nodes):
+        if view is None or self.is_unknown:
             raise NoProxyError("finding it takes INFO and CLUSTER NODES: give its address to --addr")
         snapshot, scheme = ClusterSnapshot((view,), {}), "rediss" if is_secure else "redis"
         ports = [address.port for address, its in proxy_addresses(snapshot).items() if its == scheme]

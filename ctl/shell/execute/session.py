@@ -12,7 +12,7 @@ from ctl.plan.failover import find_one
 from ctl.shell.execute.connections import SETTINGS, Value, settings_in
 from ctl.shell.execute.fanout import broadcast, key_by_key
 from ctl.shell.execute.keyspace import on_all_keys
-from ctl.shell.execute.proxy import NoProxyError
+from ctl.shell.execute.proxy import NoProxyError, SilentProxyError
 from ctl.shell.execute.router import Request, Router
 from ctl.shell.execute.subscriptions import STREAMS, Subscription
 from ctl.shell.execute.transaction import Transaction
@@ -179,12 +179,16 @@ class Session:
         if not self.router.needs_proxy(request.spec.name, reply):
             return reply
         if self.router.proxy.is_due:
-            with suppress(NoProxyError):
+            with suppress(NoProxyError, SilentProxyError):
                 return (await self.router.deliver(request, by_proxy=True))[0]
         if request.spec.name not in SPLIT:
             return reply
         if self.router.proxy.is_offered:
             self._warn_once(f"the proxy port cannot be reached, so {request.spec.title} is not atomic")
+        elif self.router.proxy.is_unknown:
+            self._warn_once(
+                f"finding a proxy port takes INFO and CLUSTER NODES, so {request.spec.title} is not atomic"
+            )
         return await key_by_key(self.router, request)
 
     def _spans_shards(self, spec: Spec) -> bool:

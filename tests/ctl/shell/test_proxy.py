@@ -1,5 +1,7 @@
 """Requests across slots run on the proxy port. The keys a and b are on two shards, b and f on one."""
 
+import socket
+
 import pytest
 
 from ctl.shell.execute.proxy import ProxyPort
@@ -92,3 +94,18 @@ def test_another_cluster_on_the_port_gets_nothing(shell, url, shoal_cluster, mon
     assert shell.replies(url, "WATCH a; MULTI; INCR a; EXEC")[-1] == [1]
     assert "not atomic" in shell(url, "MSET", "a", "1", "b", "2").stderr
     assert [shell.replies(each, "DBSIZE") for each in (url, shoal_cluster.url)] == [[2], [0]]
+
+
+def test_a_script_stops_if_the_port_does_not_answer(shell, url, monkeypatch):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        monkeypatch.setattr(ProxyPort, "_address", lambda _: Address(*closed.getsockname()))
+        script = f"{TRANSACTION}; SET after 1".replace(";", "\n")
+        assert "UNREACHABLE the proxy port" in shell(url, typed=script, status=3).stderr
+        assert shell.replies(url, "DBSIZE") == [0]
+        assert "not atomic" in shell(url, "MSET", "a", "1", "b", "2").stderr
+
+
+def test_a_user_who_cannot_find_the_port_is_warned(shell, url):
+    script = "ACL SETUSER safe on >pw ~* +@all -@dangerous\nAUTH safe pw\nMSET a 1 b 2"
+    assert "MSET is not atomic" in shell(url, typed=script).stderr

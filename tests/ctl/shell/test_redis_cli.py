@@ -81,6 +81,11 @@ def test_translation(typed, meant):
         ("--pass pw PING", "--password"),
         ("--bigkeys", "ctl cluster memory"),
         ("--scan DEL k", "no command"),
+        ("DEL k --scan", "--scan and no command"),
+        ("DEL --pattern k", "--scan and no command"),
+        ("unlink k --count 5", "--scan and no command"),
+        ("-xh 127.0.0.1 SET k", "separately"),
+        ("-yh 127.0.0.1 FLUSHALL", "separately"),
         ("--pattern x", "need --scan"),
     ],
 )
