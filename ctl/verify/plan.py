@@ -48,7 +48,8 @@ NOT_IN_SOURCE = Mismatch("extra", "not in the source")
 class Difference(NamedTuple):
     """One difference between the two sides.
 
-    `db` is the source's database. `node` is set if the difference concerns one node of the cluster.
+    `db` is the source's database, or the copy's for a key that only the copy has.
+    `node` is set if the difference concerns one node of the cluster.
     """
 
     subject: Subject

@@ -116,7 +116,9 @@ def refused_addresses(inspection: Inspection) -> Iterator[Finding]:
                 "info",
                 "not-a-member",
                 f"{address} does not answer ({reason}), and no node of the cluster knows it",
-                "It was forgotten or never joined, but the local cluster's record still lists it.",
+                "It was forgotten or never joined, but the local cluster's record still lists it. "
+                f"To drop it, move the folder {address.port} out of the cluster's directory, "
+                "then run `ctl cluster start`.",
             )
 
 

@@ -43,6 +43,7 @@ from ctl.verify.execute.reading import (
 )
 from ctl.verify.execute.side import ServerReader
 from ctl.verify.plan import (
+    NOT_IN_SOURCE,
     Difference,
     Mismatch,
     ValueSummary,
@@ -237,7 +238,8 @@ class Comparison:
             for (db, key), suspect in list(self._suspects.items()):
                 is_brief = self._is_idle or suspect.is_huge
                 if suspect.mismatch and suspect.sightings >= (SIGHTINGS_IF_IDLE if is_brief else SIGHTINGS):
-                    self.report.add(Difference("key", key, *suspect.mismatch, db, self.node))
+                    its_db = self.selection.target_db(db) if suspect.mismatch == NOT_IN_SOURCE else db
+                    self.report.add(Difference("key", key, *suspect.mismatch, its_db or 0, self.node))
                 elif suspect.rounds >= (ROUNDS_IF_HUGE if suspect.is_huge else ROUNDS):
                     self._undecided[db, key] = Difference(
                         "key", key, "undecided", "keeps changing", db, self.node

@@ -250,3 +250,9 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     wait_until(lambda: codes_now(made) <= {"one-host", "few-primaries", "not-a-member", "no-failover"})
     assert len(made.json("status")["nodes"]) == 4
     assert made.json("status")["slots_covered"] == 16384
+    advice = " ".join(made("check", status=None).split())
+    for port in (address.rpartition(":")[2] for address in (dead, successor)):
+        assert f"move the folder {port} out" in advice
+        (made.directory / port).rename(made.directory.with_name(port))
+    made("start")
+    assert "not-a-member" not in codes_now(made)

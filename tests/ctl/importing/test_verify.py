@@ -244,6 +244,7 @@ def test_filters_and_mapped_databases(verify: Verify, source: Node, cluster: Clu
     send(source.port, "SET zero 1; SELECT 2; MSET a:1 1 a:2 2 b 3")
     send(cluster.proxy_port, "MSET a:1 1 own 1")
     assert found(verify, f"redis://{source.address}/2") == {"a:2": "missing", "b": "missing", "own": "extra"}
+    assert "key 'own': not in the source" in verify(source.address, "--db", "2:0", status=1)
     verify(source.address, "--db", "2", "--match", "a:*", "--exclude", "*2")
     assert verify(
         source.address, "--db", "2:0", "--exclude", "b", "--ignore-extra", status=1
