@@ -30,6 +30,7 @@ from ctl.execute.drill_lock import require_no_drill
 from ctl.execute.fleet import Credentials, Fleet, as_ctl_errors
 from ctl.execute.full_disks import changes_topology, require_surviving_copies
 from ctl.execute.journal import AUTOPILOT, Journal, UnfinishedChange, journals_of, read, unfinished
+from ctl.execute.leftovers import Leftovers
 from ctl.execute.local.cluster import LocalCluster
 from ctl.execute.local.old_files import require_spare_files
 from ctl.execute.lock import locked, require_unlocked
@@ -38,7 +39,7 @@ from ctl.execute.settings import current_settings
 from ctl.execute.slots.capacity import find_shortages
 from ctl.execute.slots.loss_watch import LossWatch
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove, open_slots
-from ctl.execute.slots.slot_move import Leftovers, MoveRoute, agreed
+from ctl.execute.slots.slot_move import KeysInDoubtError, MoveRoute, agreed
 from ctl.execute.slots.targets import require_begun
 from ctl.execute.successors import CompareReplica, SuccessorCheck, successors
 from ctl.execute.upgrade import revive
@@ -338,7 +339,8 @@ class ChangeRunner:
         self._settings = found.settings if found else {}
         self._users = found.users if found else {}
         self.losses = LossWatch(context, journal, found.sent if found else ())
-        self._leftovers = Leftovers({**found.leftovers} if found else {}, journal.leftovers)
+        self._leftovers = found.leftovers if found else Leftovers()
+        journal.follow(self._leftovers)
         self._has_old_journal = bool(found and found.path)
         self._begun_earlier = frozenset(self._begun)
         self._undone: set[int] = set()
@@ -355,6 +357,8 @@ class ChangeRunner:
         except trio.Cancelled:
             raise StoppedByUserError(f"stopped{self._progress()}", self._hint) from None
         except CtlError as error:
+            if isinstance(error, KeysInDoubtError):  # only here, since another move's error may displace it
+                self._leftovers.settle(error.keys)
             text = error.text.rstrip(".") + self._progress() if self._change.restarts else error.text
             if not self._has_effects(reverted=isinstance(error, RevertedError)):
                 self._journal.finish()

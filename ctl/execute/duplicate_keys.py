@@ -115,6 +115,22 @@ async def keys_of(fleet: Fleet, address: Address, slot: int, limit: int, *, db: 
     return [key for key in reply if isinstance(key, bytes)]
 
 
+async def keys_on_both(fleet: Fleet, one: Address, other: Address, slot: int) -> list[tuple[int, bytes]]:
+    """The keys of `slot` that both nodes hold, each after its database. Raises LinkError, ReplyError."""
+    ours = await _all_keys(fleet, one, slot)
+    return sorted(ours & await _all_keys(fleet, other, slot)) if ours else []
+
+
+async def _all_keys(fleet: Fleet, address: Address, slot: int) -> set[tuple[int, bytes]]:
+    found: set[tuple[int, bytes]] = set()
+    for db in await filled_databases(fleet, address):
+        counted = await fleet.call(address, "CLUSTER", "COUNTKEYSINSLOT", slot, db=db)
+        assert isinstance(counted, int), counted
+        if counted:
+            found |= {(db, key) for key in await keys_of(fleet, address, slot, counted, db=db)}
+    return found
+
+
 async def asking(
     fleet: Fleet, address: Address, commands: Sequence[Sequence[str | int | bytes]], *, db: int
 ) -> list[Reply]:

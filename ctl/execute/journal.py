@@ -7,7 +7,8 @@ Each line is a JSON document, written and fsync'd before the action that it name
     {"kind": "slots", "step": 3, "slots": […]}      before a group of slots is opened
     {"kind": "sent", "group": {…}}                  likewise, if it has keys; see `SentGroup`
     {"kind": "lost", "takers": […]}                 these receivers' loss of keys is reported
-    {"kind": "leftovers", "id": …, "slots": […]}    after a MIGRATE got no answer; see `slot_move.Leftovers`
+    {"kind": "clean", "id": …, "slots": […]}        before their first MIGRATE; see `Leftovers`
+    {"kind": "doubt", "keys": […]}                  their MIGRATE has no answer; "settled" takes that back
     {"kind": "users", "step": 3, "own": {…}, …}     before a command restarts a node; see `FormerUsers`
     {"kind": "settings", "step": 3, "values": …}    likewise; again without values once the check has passed
     {"kind": "done", "step": 3}                     all nodes agree on the step's result
@@ -39,10 +40,10 @@ from time import sleep, strftime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ctl.errors import CtlError
+from ctl.execute.leftovers import Leftovers
 from ctl.execute.local.cluster import JOURNALS, LocalCluster
 from ctl.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
-from gossip.slots import SlotSet
 
 if TYPE_CHECKING:
     from ctl.plan.change import Change
@@ -136,7 +137,7 @@ class UnfinishedChange:
     settings: Mapping[int, FormerSettings] = field(default_factory=dict)
     sent: Sequence[SentGroup] = ()
     atomic: bool = True
-    leftovers: Mapping[str, SlotSet] = field(default_factory=dict)
+    leftovers: Leftovers = field(default_factory=Leftovers, compare=False)
 
     @property
     def rests(self) -> bool:
@@ -205,8 +206,9 @@ class Journal:
     def sent(self, group: SentGroup) -> None:
         self._write({"kind": "sent", "group": group._asdict()})
 
-    def leftovers(self, replication_id: str, slots: Iterable[int]) -> None:
-        self._write({"kind": "leftovers", "id": replication_id, "slots": list(slots)})
+    def follow(self, leftovers: Leftovers) -> None:
+        """Records their changes from now on."""
+        leftovers.write = self._write
 
     def lost(self, takers: Iterable[str]) -> None:
         self._write({"kind": "lost", "takers": list(takers)})
@@ -358,11 +360,10 @@ def _still_done(records: Iterable[Mapping[str, Json]]) -> frozenset[int]:
     return done
 
 
-def _leftovers(records: Iterable[Mapping[str, Any]]) -> dict[str, SlotSet]:
-    found: dict[str, SlotSet] = {}
+def _leftovers(records: Iterable[Mapping[str, Json]]) -> Leftovers:
+    found = Leftovers()
     for record in records:
-        if record["kind"] == "leftovers":
-            found[record["id"]] = found.get(record["id"], SlotSet()) | SlotSet(record["slots"])
+        found.replay(record)
     return found
 
 

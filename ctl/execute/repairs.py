@@ -24,7 +24,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.databases import filled_databases, require_databases
 from ctl.execute.due_saves import record_due, save_due
-from ctl.execute.duplicate_keys import asking, compare, keys_of
+from ctl.execute.duplicate_keys import asking, compare, keys_of, keys_on_both
 from ctl.execute.gather import refused
 from ctl.execute.hidden_keys import count_hidden, find_hidden
 from ctl.execute.runner import run
@@ -256,10 +256,8 @@ class Repairer:
 
         `served` is the side whose copy clients use.
         """
-        ours = await self._keys(route.source, slot)
-        both = sorted(ours & await self._keys(route.target, slot)) if ours else []
         left = []
-        for db, key in both:
+        for db, key in await keys_on_both(self._fleet, route.source, route.target, slot):
             nodes = {route.source_id: route.source, route.target_id: route.target}
             found = await compare(
                 self._fleet, slot, key, nodes, db=db, spare_room=not self._context.ignore_maxmemory
@@ -298,15 +296,6 @@ class Repairer:
         if found.used_last is None:
             return ""
         return "source" if found.used_last == route.source_id else "target"
-
-    async def _keys(self, address: Address, slot: int) -> set[DbKey]:
-        found: set[DbKey] = set()
-        for db in await filled_databases(self._fleet, address):
-            counted = await self._fleet.call(address, "CLUSTER", "COUNTKEYSINSLOT", slot, db=db)
-            assert isinstance(counted, int), counted
-            if counted:
-                found |= {(db, key) for key in await keys_of(self._fleet, address, slot, counted, db=db)}
-        return found
 
     async def _send_all(self, route: MoveRoute, slot: int, keep: Keep, undecided: list[DbKey]) -> set[DbKey]:
         """Migrates the keys of `slot` to its owner, except the `undecided`; returns all keys that stay."""

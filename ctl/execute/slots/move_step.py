@@ -22,6 +22,7 @@ from ctl.errors import CtlError, UnreachableError
 from ctl.execute.context import ChangeContext, addresses, primary_addresses
 from ctl.execute.fleet import concurrently
 from ctl.execute.gather import gather_only
+from ctl.execute.leftovers import Leftovers
 from ctl.execute.slots.atomic_import import IMPORT, ImportMover, mover_class
 from ctl.execute.slots.atomic_move import AtomicMover, knows_atomic
 from ctl.execute.slots.estimate import count_keys
@@ -31,7 +32,6 @@ from ctl.execute.slots.receivers import UnsavedMoves, relies_on_snapshots, repea
 from ctl.execute.slots.slot_move import (
     GROUP_SLOTS,
     KeyMover,
-    Leftovers,
     MovedKeys,
     MoveRoute,
     agreed,

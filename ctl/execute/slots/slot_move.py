@@ -34,16 +34,18 @@ from typing import TypeAlias
 import trio
 
 from ctl.errors import CtlError, UnreachableError
+from ctl.execute import lock
 from ctl.execute.databases import filled_databases, require_database, require_databases
-from ctl.execute.duplicate_keys import compare
+from ctl.execute.duplicate_keys import asking, compare, keys_on_both
 from ctl.execute.fleet import PASSING_ERRORS, Credentials, Fleet, concurrently
 from ctl.execute.gather import ask, gather_only, pause_after, refused
+from ctl.execute.leftovers import Leftovers, SlotKey
 from ctl.execute.slots.eviction_watch import EvictionWatch, SizedKey
 from ctl.plan.steps import first_unmet
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_info
-from ctl.text import slots_named
+from ctl.text import name_of, slots_named
 from gossip.slots import SlotSet
-from node.resp.client import LinkError, ReplyError
+from node.resp.client import LinkError, Reply, ReplyError
 
 GROUP_SLOTS = 128
 LIST_KEYS = 200
@@ -54,6 +56,7 @@ PIPELINE_BYTES = 4 * 1024 * 1024
 LANES = 4
 MIGRATE_TIMEOUT_MS = 60_000
 CALL_TIMEOUT_S = 120.0
+OVERDUE_S = 10.0
 FRUITLESS_MAX = 8
 RETRY_PAUSE_S = 0.05
 AGREE_EVERY_S = 0.02
@@ -106,6 +109,10 @@ class MigrateBatch:
     keys: list[bytes] = field(default_factory=list)
     size_bytes: int = 0
 
+    @property
+    def slot_keys(self) -> list[SlotKey]:
+        return [SlotKey(self.db, self.slot, key) for key in self.keys]
+
     def takes(self, db: int, slot: int, size_bytes: int) -> bool:
         has_room = len(self.keys) < BATCH_KEYS and self.size_bytes + size_bytes <= BATCH_BYTES
         return has_room and (db, slot) == (self.db, self.slot)
@@ -115,25 +122,16 @@ Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
 """Keys by database and slot."""
 
 
-@dataclass(frozen=True, slots=True)
-class Leftovers:
-    """The slots in which a MIGRATE got no answer from its target, by the source's replication ID.
+class KeysInDoubtError(CtlError):
+    """The target has `keys` that clients may have deleted on the source."""
 
-    The target may have stored keys that the source went on serving, and no client can have used those copies.
-    That holds only while the ID stays: a restart or a failover may bring back keys that had left the source.
-    `record` keeps an entry for a later run.
-    """
-
-    slots: dict[str, SlotSet] = field(default_factory=dict)
-    record: Callable[[str, Sequence[int]], None] = lambda _id, _slots: None
-
-    def of(self, replication_id: str) -> SlotSet:
-        return self.slots.get(replication_id, SlotSet())
-
-    def add(self, replication_id: str, slots: Sequence[int]) -> None:
-        if replication_id and SlotSet(slots) - self.of(replication_id):
-            self.record(replication_id, slots)
-            self.slots[replication_id] = self.of(replication_id) | SlotSet(slots)
+    def __init__(self, route: MoveRoute, keys: Sequence[SlotKey]) -> None:
+        names = ", ".join(f"'{name_of(key.name)}'{of_database(key.db)}" for key in keys)
+        super().__init__(
+            f"a MIGRATE to {route.target} went unanswered, and may have brought back deleted keys: {names}",
+            "They were kept, since they may also be current. Delete those that should not exist.",
+        )
+        self.keys = keys
 
 
 class KeyConflictError(CtlError):
@@ -223,8 +221,10 @@ class KeyMover:
             ours, done = self._sort(route, slots, source, target)
             if ours:
                 await require_databases(self._fleet, route.source, route.target)
+                self._leftovers.set_clean(set(ours).difference(source.myself.migrating), "")
                 await self._open(route, ours)
-                await self._carry(route, ours, source, key_bytes)
+                await self._carry(route, ours, key_bytes)
+                await self._require_no_doubts(route, SlotSet(ours))
             await self._close(route, [*ours, *done])
         except LinkError as error:
             raise UnreachableError(
@@ -277,53 +277,68 @@ class KeyMover:
         await self._setslot(route.target, [(slot, "IMPORTING", route.source_id) for slot in slots])
         await self._setslot(route.source, [(slot, "MIGRATING", route.target_id) for slot in slots])
 
-    async def _carry(
-        self, route: MoveRoute, slots: Sequence[int], source: NodeView, key_bytes: float
-    ) -> None:
-        """Migrates keys until the source has none in `slots`. `source` is its view before the move."""
-        left = list(slots)
-        fruitless = 0
-        [info] = await self._fleet.pipeline(route.source, [("INFO", "replication")])
-        replication_id = parse_info(info.decode() if isinstance(info, bytes) else "").get("master_replid", "")
-        while True:
-            listed = await self._listed(route.source, left)
-            left = sorted({slot for _, slot in listed})
-            if not left:
-                return
+    async def _carry(self, route: MoveRoute, slots: Sequence[int], key_bytes: float) -> None:
+        """Migrates keys until the source has none in `slots`."""
+        fruitless, is_first = 0, True
+        while listed := await self._listed(route.source, slots):
+            slots = sorted({slot for _, slot in listed})
             for db in {db for db, _ in listed}:  # a client may have started to use another database
                 await require_database(self._fleet, route.source, route.target, db)
-            own_copies = self._leftovers.of(replication_id)
-            errors, moved = await self._send_listed(route, listed, key_bytes, own_copies)
-            if any(error.code == "IOERR" for error in errors):
-                # A slot that was already open may have had duplicates before.
-                self._leftovers.add(replication_id, [s for s in left if s not in source.myself.migrating])
+            if is_first:
+                await self._find_clean(route, slots)
+                is_first = False
+            if fruitless:  # each MIGRATE may take its whole timeout, and puts its keys in doubt
+                listed = {min(listed): listed[min(listed)][:1]}
+            errors, moved = await self._send_listed(route, listed, key_bytes)
             fruitless = 0 if moved else fruitless + 1
             if errors and fruitless > FRUITLESS_MAX:
                 raise refused(route.source, f"to migrate to {route.reach}", errors[0])
             if errors:
                 await trio.sleep(RETRY_PAUSE_S * 2 ** min(fruitless, 6))
 
-    async def _listed(self, source: Address, slots: Sequence[int]) -> Listed:
+    async def _find_clean(self, route: MoveRoute, slots: Sequence[int]) -> None:
+        replication_id = await self._replication_id(route.source)
+        clean = {slot for slot in slots if self._leftovers.clean.get(slot) != replication_id}
+        for slot in {slot for _, slot in await self._listed(route.target, slots)} & clean:
+            if await keys_on_both(self._fleet, route.source, route.target, slot):
+                clean.remove(slot)
+        self._leftovers.set_clean(clean, replication_id)
+
+    async def _replication_id(self, node: Address) -> str:
+        [info] = await self._fleet.pipeline(node, [("INFO", "replication")])
+        return parse_info(info.decode() if isinstance(info, bytes) else "").get("master_replid", "")
+
+    async def _require_no_doubts(self, route: MoveRoute, slots: SlotSet) -> None:
+        """Raises KeysInDoubtError. Call it once the source has no keys in `slots`."""
+        keys = sorted(key for key in self._leftovers.in_doubt if key.slot in slots and key.name != lock.KEY)
+        for db in {key.db for key in keys}:
+            some = [key for key in keys if key.db == db]
+            kinds = await asking(self._fleet, route.target, [("TYPE", key.name) for key in some], db=db)
+            self._leftovers.settle(key for key, kind in zip(some, kinds, strict=True) if kind == b"none")
+        if found := [key for key in keys if key in self._leftovers.in_doubt]:
+            raise KeysInDoubtError(route, found)
+
+    async def _listed(self, node: Address, slots: Sequence[int]) -> Listed:
         """Some keys of each slot that has any, in each database.
 
         Even an empty source is asked: a durable one answers only once the keys' deletion is confirmed.
         """
         self._check_lock()
         listed: Listed = {}
-        for db in await filled_databases(self._fleet, source) or [0]:
+        for db in await filled_databases(self._fleet, node) or [0]:
             replies = await self._fleet.pipeline(
-                source, [("CLUSTER", "GETKEYSINSLOT", slot, LIST_KEYS) for slot in slots], db=db
+                node, [("CLUSTER", "GETKEYSINSLOT", slot, LIST_KEYS) for slot in slots], db=db
             )
             for slot, reply in zip(slots, replies, strict=True):
                 if isinstance(reply, ReplyError):
-                    raise refused(source, f"CLUSTER GETKEYSINSLOT {slot}", reply)
+                    raise refused(node, f"CLUSTER GETKEYSINSLOT {slot}", reply)
                 assert isinstance(reply, list), reply
                 if keys := [key for key in reply if isinstance(key, bytes)]:
                     listed[db, slot] = keys
         return listed
 
     async def _send_listed(
-        self, route: MoveRoute, listed: Listed, key_bytes: float, own_copies: SlotSet
+        self, route: MoveRoute, listed: Listed, key_bytes: float
     ) -> tuple[list[ReplyError], int]:
         """Like `_send`, in portions that the target has room for. It stops after one with errors."""
         watch = self._watch if self._watch and await self._watch.evicts(route.target) else None
@@ -343,8 +358,8 @@ class KeyMover:
         errors, count = list[ReplyError](), 0
         while left and not errors:
             fitting = await watch.movable(route.source, route.target, left) if watch else len(left)
-            batches = _batches(left.popleft() for _ in range(fitting))
-            errors, sent = await self._send(route, batches, own_copies)
+            batches = _batches((left.popleft() for _ in range(fitting)), self._leftovers.in_doubt)
+            errors, sent = await self._send(route, batches)
             count += sent
         if watch:
             await watch.require_no_evictions(route.target)
@@ -367,9 +382,7 @@ class KeyMover:
             sizes.update((key, reply) for key, reply in zip(some, replies, strict=True) if type(reply) is int)
         return sizes
 
-    async def _send(
-        self, route: MoveRoute, batches: Sequence[MigrateBatch], own_copies: SlotSet
-    ) -> tuple[list[ReplyError], int]:
+    async def _send(self, route: MoveRoute, batches: Sequence[MigrateBatch]) -> tuple[list[ReplyError], int]:
         """Sends all batches; returns the transient errors and the number of keys moved."""
         errors: list[ReplyError] = []
         failures: list[CtlError | LinkError] = []
@@ -379,10 +392,10 @@ class KeyMover:
             nonlocal count
             try:
                 for pipeline in _pipelines(some):
-                    failed, sent = await self._send_pipeline(route, pipeline, own_copies, lane)
+                    failed, sent = await self._send_pipeline(route, pipeline, lane)
                     errors.extend(failed)
                     count += sent
-                    if failures:
+                    if failures or errors:
                         return
             except (CtlError, LinkError) as failure:
                 failures.append(failure)  # the other lanes finish their current pipelines
@@ -397,21 +410,20 @@ class KeyMover:
         return errors, count
 
     async def _send_pipeline(
-        self, route: MoveRoute, pipeline: Sequence[MigrateBatch], own_copies: SlotSet, lane: int
+        self, route: MoveRoute, pipeline: Sequence[MigrateBatch], lane: int
     ) -> tuple[list[ReplyError], int]:
-        self._check_lock()
-        replies = await self._fleet.pipeline(
-            route.source,
-            [self._migrate(route, batch) for batch in pipeline],
-            timeout_s=CALL_TIMEOUT_S,
-            lane=lane,
-            db=pipeline[0].db,
-        )
+        replies = await self._exchange(route, pipeline, lane)
+        busy = [at for at, reply in enumerate(replies) if _is_busy(reply)]
+        if busy and (replication_id := await self._replication_id(route.source)):
+            clean = [at for at in busy if self._leftovers.clean.get(pipeline[at].slot) == replication_id]
+            again = await self._exchange(route, [pipeline[at] for at in clean], lane, "REPLACE")
+            for at, reply in zip(clean, again, strict=True):
+                replies[at] = reply
         errors: list[ReplyError] = []
         count = 0
         for batch, reply in zip(pipeline, replies, strict=True):
-            if isinstance(reply, ReplyError) and "BUSYKEY" in reply.text:
-                await self._collided(route, batch, own_copies=batch.slot in own_copies)
+            if _is_busy(reply):
+                await self._collided(route, batch, lane)
             elif isinstance(reply, ReplyError):
                 errors.append(_passing(route, reply))
                 continue
@@ -419,19 +431,44 @@ class KeyMover:
             self._on_moved(MovedKeys(keys=len(batch.keys), size_bytes=batch.size_bytes))
         return errors, count
 
+    async def _exchange(
+        self, route: MoveRoute, batches: Sequence[MigrateBatch], lane: int, *options: str
+    ) -> list[Reply]:
+        """Sends a MIGRATE for each batch, and records which keys are in doubt."""
+        replies: list[Reply] = []
+        waiting = trio.CancelScope()
+
+        async def send() -> None:
+            commands = [self._migrate(route, batch, *options) for batch in batches]
+            replies[:] = await self._fleet.pipeline(
+                route.source, commands, timeout_s=CALL_TIMEOUT_S, lane=lane, db=batches[0].db
+            )
+            waiting.cancel()
+
+        async def doubt_if_overdue() -> None:  # a ctl that hangs may be killed before the reply
+            with waiting:
+                await trio.sleep(OVERDUE_S)
+                self._leftovers.doubt(key for batch in batches for key in batch.slot_keys)
+
+        if batches:
+            self._check_lock()
+            await concurrently([send, doubt_if_overdue])
+        pairs = list(zip(batches, replies, strict=True))
+        failed = (batch for batch, reply in pairs if isinstance(reply, ReplyError) and reply.code == "IOERR")
+        self._leftovers.doubt(key for batch in failed for key in batch.slot_keys)
+        if self._leftovers.in_doubt:
+            self._leftovers.settle(key for batch, reply in pairs if reply == b"OK" for key in batch.slot_keys)
+        return replies
+
     def _migrate(self, route: MoveRoute, batch: MigrateBatch, *options: str) -> Command:
         where = (route.reach.host, route.reach.port, "", batch.db, MIGRATE_TIMEOUT_MS)
         return ("MIGRATE", *where, *options, *self._auth, "KEYS", *batch.keys)
 
-    async def _collided(self, route: MoveRoute, batch: MigrateBatch, *, own_copies: bool) -> None:
-        """Handles a batch of which the target already has some keys.
+    async def _collided(self, route: MoveRoute, batch: MigrateBatch, lane: int) -> None:
+        """Handles a batch of which the target has some keys that are not known to be `Leftovers`.
 
-        Its copy is replaced if it is equal, or known to be a leftover (`own_copies`, see `Leftovers`).
-        Otherwise a client may have written it, and the operator has to decide.
+        An equal copy is replaced. A client may have written any other, so the operator has to decide.
         """
-        if own_copies:
-            await self._resend(route, batch, "REPLACE")
-            return
         nodes = {route.source_id: route.source, route.target_id: route.target}
         probes = [("TYPE", key) for key in batch.keys]
         kinds = await self._fleet.pipeline(route.source, probes, db=batch.db)
@@ -442,22 +479,12 @@ class KeyMover:
                 self._fleet, batch.slot, key, nodes, db=batch.db, spare_room=self._watch is not None
             )
             options = ["REPLACE"] if found.same else []
-            if not await self._resend(route, replace(batch, keys=[key]), *options):
+            [reply] = await self._exchange(route, [replace(batch, keys=[key])], lane, *options)
+            if _is_busy(reply):
                 values = "values too large to compare" if found.lacks_room else "different values"
                 raise KeyConflictError(route, batch.slot, key, batch.db, values)
-
-    async def _resend(self, route: MoveRoute, batch: MigrateBatch, *options: str) -> bool:
-        """False if the target refuses a key that it has. After a transient error, keys are listed again."""
-        self._check_lock()
-        try:
-            await self._fleet.call(
-                route.source, *self._migrate(route, batch, *options), timeout_s=CALL_TIMEOUT_S, db=batch.db
-            )
-        except ReplyError as error:
-            if "BUSYKEY" in error.text:
-                return False
-            _passing(route, error)
-        return True
+            if isinstance(reply, ReplyError):
+                _passing(route, reply)  # the key will be listed again
 
     async def _close(self, route: MoveRoute, slots: Sequence[int]) -> None:
         """SETSLOT NODE on target, source, others. One route at a time, or two targets take the same epoch."""
@@ -536,14 +563,23 @@ class KeyMover:
         return failed
 
 
-def _batches(keys: Iterable[SizedKey]) -> list[MigrateBatch]:
+def _is_busy(reply: Reply) -> bool:
+    return isinstance(reply, ReplyError) and "BUSYKEY" in reply.text
+
+
+def _batches(keys: Iterable[SizedKey], in_doubt: set[SlotKey]) -> list[MigrateBatch]:
+    """A key in doubt goes alone, since MIGRATE replies OK if any of its keys still exists."""
     batches: list[MigrateBatch] = []
+    alone: list[MigrateBatch] = []
     for db, slot, key, size_bytes in keys:
+        if (db, slot, key) in in_doubt:
+            alone.append(MigrateBatch(db, slot, [key], size_bytes))
+            continue
         if not batches or not batches[-1].takes(db, slot, size_bytes):
             batches.append(MigrateBatch(db, slot))
         batches[-1].keys.append(key)
         batches[-1].size_bytes += size_bytes
-    return batches
+    return alone + batches
 
 
 def _pipelines(batches: Sequence[MigrateBatch]) -> Iterator[list[MigrateBatch]]:

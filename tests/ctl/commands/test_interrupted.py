@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from ctl.commands.apply import read_plan
+from ctl.errors import CtlError
 from ctl.execute.fleet import Fleet
 from ctl.execute.journal import Journal, journals_of
 from gossip.slots import key_slot
@@ -91,22 +92,46 @@ def test_resume_compares_members_and_expiry_times(ctl: Any, create: Create, serv
     assert send(port, "SCARD a") == 600
 
 
-def test_resume_replaces_the_leftover_of_an_unanswered_migrate(ctl: Any, create: Create) -> None:
-    port, pipeline = create(2, 0), Fleet.pipeline
+def stop_with_a_leftover(ctl: Any, port: int, *, sees_reply: bool) -> None:
+    pipeline = Fleet.pipeline
 
     async def unanswered(fleet: Fleet, node: Any, commands: Any, **options: Any) -> Any:
         if not any(command[0] == "MIGRATE" for command in commands):
             return await pipeline(fleet, node, commands, **options)
         half_move(port + 1, port, "COPY")
+        if not sees_reply:
+            raise CtlError("stopped before the IOERR")
         return [ReplyError("IOERR error or timeout reading to target instance")]
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Fleet, "pipeline", unanswered)
         patch.setattr("ctl.execute.slots.slot_move.FRUITLESS_MAX", 0)
         assert "IOERR" in ctl(*f"reshard --to {port} --slot {SLOT} --no-atomic --yes".split(), status=1)
-    send(port + 1, "SET a newer")
+
+
+def test_resume_replaces_the_leftover_of_an_unanswered_migrate(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    stop_with_a_leftover(ctl, port, sees_reply=False)
+    send(port + 1, "SET a newer EX 5000")
     ctl("resume")
     assert send(port, "GET a") == "newer"
+
+
+def test_a_deleted_key_that_is_back_is_reported_once(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    stop_with_a_leftover(ctl, port, sees_reply=True)
+    send(port + 1, "DEL a")
+    assert "brought back deleted keys: 'a'" in ctl("resume", status=1)
+    ctl("resume")
+    assert send(port, "GET a") == "kept"
+
+
+def test_a_copy_is_no_leftover_once_the_slot_was_closed_by_hand(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    stop_with_a_leftover(ctl, port, sees_reply=True)
+    half_move(port + 1, port, "REPLACE")
+    send(port + 1, f"CLUSTER SETSLOT {SLOT} STABLE", "SET a second")
+    assert "with different values" in ctl("resume", status=1)
 
 
 def test_resume_repeats_what_a_rollback_has_undone(ctl: Any, create: Create) -> None:

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import trio
 
+from ctl.execute.leftovers import Leftovers
 from ctl.execute.slots.move_step import MoveMeter, MoverSelector, NumberedMove
-from ctl.execute.slots.slot_move import Leftovers
 from ctl.plan.change import Move, Roster
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet

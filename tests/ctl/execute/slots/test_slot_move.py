@@ -5,14 +5,17 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+import trio
 
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials, Fleet
+from ctl.execute.leftovers import Leftovers, SlotKey
 from ctl.execute.slots import slot_move
+from ctl.execute.slots.eviction_watch import SizedKey
 from ctl.execute.slots.slot_move import (
     KeyConflictError,
     KeyMover,
-    Leftovers,
+    KeysInDoubtError,
     MigrateBatch,
     MovedKeys,
     MoveRoute,
@@ -21,7 +24,6 @@ from ctl.execute.slots.slot_move import (
     route_between,
 )
 from ctl.snapshot import Address, parse_info
-from gossip.slots import SlotSet
 from node.resp.client import ReplyError
 
 SLOTS = [100, 101, 102]
@@ -111,16 +113,78 @@ async def test_a_different_copy_is_replaced_only_if_it_is_a_known_leftover(three
     await three.call(route.source, "SET", second, "newer")
     keys[second] = b"newer"
     async with Fleet(Credentials()) as fleet:
-        leftovers = Leftovers({"before a restart": SlotSet([slot])})
+        leftovers = Leftovers()
+        leftovers.set_clean([slot], "before a restart")
         mover = KeyMover(fleet, nodes, Credentials(), check_lock=unlocked, leftovers=leftovers)
         with pytest.raises(KeyConflictError, match="with different values") as caught:
             await mover.move(route, [slot])
         assert caught.value.key == second
         # Neither was changed.
         assert await three.values(route.source, {second: b""}) == {second: b"newer"}
-        leftovers.add(parse_info((await three.call(route.source, "INFO")).decode())["master_replid"], [slot])
+        info = parse_info((await three.call(route.source, "INFO")).decode())
+        leftovers.set_clean([slot], info["master_replid"])
         await mover.move(route, [slot])
     assert await three.values(route.target, keys) == keys
+
+
+class Unanswered(Fleet):
+    """The target stores the keys of the first MIGRATE, which times out. `writes` precede the second."""
+
+    def __init__(self, *writes: tuple[Address, Any]) -> None:
+        super().__init__(Credentials())
+        self.writes = writes
+        self.calls = 0
+
+    async def pipeline(self, address: Any, commands: Any, **options: Any) -> Any:
+        if commands[0][0] == "MIGRATE":
+            self.calls += 1
+            if self.calls == 1:
+                await super().pipeline(address, [(*args[:6], "COPY", *args[6:]) for args in commands])
+                return [ReplyError("IOERR error or timeout reading to target instance")]
+            for node, write in self.writes if self.calls == 2 else ():
+                await super().pipeline(node, [("ASKING",), write])
+        return await super().pipeline(address, commands, **options)
+
+
+async def test_leftovers_in_a_half_moved_slot_are_replaced_or_reported(three: Any) -> None:
+    route, nodes = await ends(three)
+    source, target, slot = route.source, route.target, SLOTS[0]
+    await three.call(source, "FLUSHALL")
+    keys = await three.put(source, slot, 6)
+    moved, changed, deleted, recreated, gone, _ = sorted(keys)
+    await three.call(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", route.source_id)
+    await three.call(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", route.target_id)
+    await three.call(source, "MIGRATE", route.reach.host, route.reach.port, moved, 0, 60_000)
+    async with Unanswered(
+        (source, ("SET", changed, "new")),
+        (source, ("DEL", deleted, recreated, gone)),
+        (target, ("SET", recreated, "new")),
+        (target, ("DEL", gone)),
+    ) as fleet:
+        with pytest.raises(KeysInDoubtError) as caught:
+            await KeyMover(fleet, nodes, Credentials(), check_lock=unlocked).move(route, [slot])
+        assert [key.name for key in caught.value.keys] == [deleted, recreated]
+        await KeyMover(fleet, nodes, Credentials(), check_lock=unlocked).move(route, [slot])
+    assert await three.values(target, keys) == keys | {changed: b"new", recreated: b"new", gone: None}
+
+
+def test_a_key_in_doubt_is_a_batch_of_its_own() -> None:
+    keys = [SizedKey(0, 1, name, 0) for name in (b"a", b"b", b"c")]
+    assert [batch.keys for batch in slot_move._batches(keys, {SlotKey(0, 1, b"b")})] == [[b"b"], [b"a", b"c"]]
+
+
+async def test_keys_are_in_doubt_while_their_reply_is_overdue(autojump_clock: Any) -> None:
+    node, leftovers = Address("127.0.0.1", 7000), Leftovers()
+
+    class Slow(Fleet):
+        async def pipeline(self, address: Any, commands: Any, **options: Any) -> Any:
+            await trio.sleep(slot_move.OVERDUE_S + 1)
+            assert leftovers.in_doubt == {SlotKey(0, 1, b"\xff")}
+            return [b"OK"]
+
+    mover = KeyMover(Slow(Credentials()), [], Credentials(), check_lock=unlocked, leftovers=leftovers)
+    await mover._send(MoveRoute("a", node, "b", node, node), [MigrateBatch(0, 1, [b"\xff"])])
+    assert not leftovers.in_doubt
 
 
 async def test_an_equal_copy_among_other_keys_is_replaced(three: Any) -> None:
@@ -196,7 +260,7 @@ async def test_a_shoal_source_is_not_measured_and_migrates_on_several_lanes(ours
     listed = {
         (db, slot): [b"%d:%d" % (slot, number) for number in range(3)] for db in (0, 2) for slot in range(3)
     }
-    assert await mover._send_listed(route, listed, 70.0, own_copies=SlotSet()) == ([], 18)
+    assert await mover._send_listed(route, listed, 70.0) == ([], 18)
     migrated = [lane for lane, name in fleet.sent if name == "MIGRATE"]
     assert len(migrated) == 6
     assert set(migrated) == (set(range(slot_move.LANES)) if ours else {0})

@@ -1,0 +1,57 @@
+"""What ctl knows about *leftovers*: the copies that an unanswered MIGRATE may have left on its target.
+
+Clients use a key on the source for as long as it is there, and a migrating slot gains no keys. So once an
+open slot has no key on both sides, it is *clean*: any later duplicate is a leftover that no client has used.
+That holds while the source keeps its replication ID, since a restart or a failover may bring keys back.
+
+The keys of an unanswered MIGRATE are *in doubt* until another one moves them. If such a key leaves the source
+otherwise, a copy on the target may be a deleted value, a client's new one, or one that did move. Nothing
+tells these apart, so the copy stays and is reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+
+class SlotKey(NamedTuple):
+    db: int
+    slot: int
+    name: bytes
+
+
+class Leftovers:
+    """`clean` has the source's replication ID by slot. `write` journals a record for a later `replay`."""
+
+    def __init__(self) -> None:
+        self.clean: dict[int, str] = {}
+        self.in_doubt: set[SlotKey] = set()
+        self.write: Callable[[dict[str, Any]], None] = lambda _: None
+
+    def set_clean(self, slots: Iterable[int], replication_id: str) -> None:
+        """An empty ID revokes it."""
+        if changed := [slot for slot in slots if self.clean.get(slot, "") != replication_id]:
+            self._record({"kind": "clean", "id": replication_id, "slots": changed})
+
+    def doubt(self, keys: Iterable[SlotKey]) -> None:
+        self._record_keys("doubt", set(keys) - self.in_doubt)
+
+    def settle(self, keys: Iterable[SlotKey]) -> None:
+        self._record_keys("settled", self.in_doubt.intersection(keys))
+
+    def replay(self, record: Mapping[str, Any]) -> None:
+        """Ignores other kinds of record. Raises KeyError, TypeError, ValueError."""
+        if record["kind"] == "clean":
+            self.clean |= dict.fromkeys(record["slots"], record["id"])
+        elif record["kind"] in ("doubt", "settled"):
+            keys = {SlotKey(db, slot, bytes.fromhex(name)) for db, slot, name in record["keys"]}
+            self.in_doubt = self.in_doubt | keys if record["kind"] == "doubt" else self.in_doubt - keys
+
+    def _record_keys(self, kind: str, keys: set[SlotKey]) -> None:
+        if keys:
+            self._record({"kind": kind, "keys": [(db, slot, name.hex()) for db, slot, name in keys]})
+
+    def _record(self, record: dict[str, Any]) -> None:
+        self.write(record)
+        self.replay(record)
