@@ -211,4 +211,5 @@ class PrimaryFollower:
         if is_gap:
             recorder.timeline.force_gap(reason)
         recorder.add_snapshot(shard)
-        self._on_event(Resynced(shard))
+        if shard.keys or shard.slot_set:  # for a node that has just joined, "0 keys" would suggest a loss
+            self._on_event(Resynced(shard))

@@ -161,14 +161,17 @@ def test_it_outlives_its_only_seed(follow: Follow, server: str) -> None:
     it = follow(server=server)
     [seed] = it.cluster.nodes
     added = it.cluster.join(it.cluster.start_node())
-    wait_until(lambda: it.events("snapshot"), "the empty shard is followed")
+    wait_until(
+        lambda: added.address in {each["node"] for each in it.events("following")},
+        "the empty shard is followed",
+    )
     slot = str(key_slot(b"a"))
     it.ctl("reshard", "--slot", slot, "--to", added.address, "--no-atomic", "--addr", seed.address, "--yes")
     it.write()
     it.ctl("remove-node", seed.address, "--addr", added.address, "--yes")
     it.write(added)
     it.expect(3)
-    assert len(it.events("snapshot")) == 1
+    assert not it.events("snapshot")
 
 
 @pytest.mark.parametrize("server", ["shoal", *PEERS])
