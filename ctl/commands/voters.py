@@ -17,6 +17,7 @@ from ctl.execute.voters import force_voters
 from ctl.inspection import Inspection
 from ctl.plan.change import Change, Roster, SetVoters
 from ctl.plan.failover import after_override, find_one
+from ctl.plan.findings.stopped import suggest_start
 from ctl.plan.findings.voters import dead_voters
 from ctl.plan.voters import (
     FORCE_WARNING,
@@ -87,7 +88,7 @@ def command(nodes: tuple[str, ...], auto: bool, primaries: bool, force: bool, **
         require_own_addresses(snapshot.members)
         _override(opts, snapshot, plan_override(snapshot, chosen(snapshot)))
     else:
-        _show(snapshot, as_json=opts.as_json)
+        _show(snapshot, opts)
 
 
 def _override(opts: ChangeOptions, snapshot: ClusterSnapshot, step: SetVoters) -> None:
@@ -113,12 +114,12 @@ def _override(opts: ChangeOptions, snapshot: ClusterSnapshot, step: SetVoters) -
                 await runner.run(plan_recovery(nodes), fleet, lambda _: None, timeout_s=opts.timeout_s)
         return await look(opts.where)
 
-    _show(run(carry_out), as_json=opts.as_json)
+    _show(run(carry_out), opts)
 
 
-def _show(snapshot: ClusterSnapshot, *, as_json: bool) -> None:
-    if as_json:
+def _show(snapshot: ClusterSnapshot, opts: ChangeOptions) -> None:
+    if opts.as_json:
         say(json_output.text(json_output.cluster(snapshot)))
         return
     print_voters(stdout(), snapshot)
-    print_findings(stdout(), list(dead_voters(Inspection(snapshot))))
+    print_findings(stdout(), suggest_start(dead_voters(Inspection(snapshot)), snapshot, opts.where.startable))

@@ -13,7 +13,7 @@ from ctl.errors import UsageError
 from ctl.execute.fleet import Fleet
 from ctl.execute.gather import gather
 from ctl.execute.inspection import inspection_of
-from ctl.explain.execute import count_keys, failure_reports, find_key
+from ctl.explain.execute import count_keys, failure_reports, find_key, find_successor
 from ctl.explain.plan.node import explain_node
 from ctl.explain.plan.slot import Explanation, Subject, choose, explain_key, explain_slot
 from ctl.explain.render import document, print_explanation
@@ -84,7 +84,8 @@ async def _explain(fleet: Fleet, inspection: Inspection, subject: Subject, db: i
     snapshot = inspection.snapshot
     if subject.member is not None:
         reports = await failure_reports(fleet, snapshot, subject.member.node_id)
-        return explain_node(inspection, subject.member, reports)
+        successor = await find_successor(fleet, snapshot, subject.member)
+        return explain_node(inspection, subject.member, reports, successor)
     counts = await count_keys(fleet, snapshot, subject.slot)
     if subject.kind == "slot":
         return explain_slot(inspection, subject.slot, counts)

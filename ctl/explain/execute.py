@@ -8,6 +8,7 @@ from ctl.execute.duplicate_keys import asking, keys_of
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.slots.estimate import count_keys_in
 from ctl.explain.plan.slot import UNREAD, KeyCopy
+from ctl.inspection import parse_map, text_of
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, Reply, ReplyError
@@ -46,6 +47,26 @@ async def failure_reports(fleet: Fleet, snapshot: ClusterSnapshot, node_id: str)
     others = (view for view in snapshot.views if view.myself.node_id != node_id)
     await concurrently(partial(one, view) for view in others)
     return {node: reports[node] for node in sorted(reports)}
+
+
+async def find_successor(fleet: Fleet, snapshot: ClusterSnapshot, member: Member) -> Member | None:
+    """The node that has replaced a primary, if known: the owner of its shard's slots."""
+    view = next((view for view in snapshot.views if member.node_id in view.by_id), None)
+    if view is None or not member.is_primary or member.line.slots:
+        return None
+    try:
+        [shards] = await fleet.pipeline(view.address, [("CLUSTER", "SHARDS")])
+    except LinkError:
+        return None
+    shard_of = {  # Shoal lists the two apart, under one id; servers without ids list them together
+        text_of(parse_map(node).get("id")): shard.get("id", position)
+        for position, shard in enumerate(map(parse_map, shards if isinstance(shards, list) else ()))
+        if isinstance(nodes := shard.get("nodes"), list)
+        for node in nodes
+    }
+    if (own := shard_of.get(member.node_id)) is None:
+        return None
+    return next((owner for owner in snapshot.slot_owners if shard_of.get(owner.node_id) == own), None)
 
 
 async def find_key(

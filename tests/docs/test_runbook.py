@@ -185,6 +185,22 @@ def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
     assert client.mget("untouched", "last", "rewritten") == ["old", None, "new"]
 
 
+@runs("Merging a queue", 0, 0)
+def test_a_merged_queue_has_all_jobs_in_order(cluster: Cluster, recipe: Run, tmp_path: Path) -> None:
+    jobs = [b"first\r\n", b"\xff\x00second", b"third", b"fourth"]
+    with redis.Redis.from_url(cluster.proxy_url, db=1) as queues:
+        queues.pipeline(transaction=False).lpush("left", *jobs[:2]).rpush("right", *jobs[:2]).execute()
+        with Archiver(tmp_path / "b", "--addr", cluster.nodes[0].address) as archiver:
+            archiver.moment()
+            queues.flushall()
+            archiver.moment()
+        for key, push, pop in (("left", "LPUSH", queues.rpop), ("right", "RPUSH", queues.lpop)):
+            queues.execute_command(push, key, *jobs[2:])
+            recipe(cluster, ARCHIVE=str(archiver.folder), DB="1", SPARE="15", KEY=key, PUSH=push)
+            assert pop(key, 10) == jobs
+    assert not any(b"db15" in node.call("INFO", "keyspace") for node in cluster.nodes)
+
+
 @runs("A mistaken FLUSHALL without an archive", 0, 1, 2, 3, 4)
 def test_a_flush_is_undone_from_the_append_only_files(
     cluster: Cluster, client: Any, recipe: Run, tmp_path: Path
@@ -231,13 +247,16 @@ def test_a_command_that_crashes_nodes_is_denied(cluster: Cluster, recipe: Run) -
             node.call("LOLWUT")
 
 
-@runs("ShoalNodeDown")
-def test_three_nodes_still_fail_over_after_a_replacement(three: Cluster, recipe: Run) -> None:
+@runs("A lost machine")
+def test_three_nodes_still_fail_over_after_a_replacement(three: Cluster, recipe: Run, shell: Run) -> None:
     lost, new = three.primary_of("a"), three.start_node()
     lost_id = lost.node_id
     lost.kill()
     assert_serves(three, b"kept")
     three.settle()
+    said = " ".join(shell(f"ctl cluster check; ctl cluster explain --node {lost.address}", three).split())
+    assert "never return: ctl cluster add-node HOST:PORT --replica, then ctl cluster fix --forget" in said
+    assert f"{three.primary_of('a').address} has taken over" in said
     recipe(three, NODE=lost.address, NEW=new.address)
     assert lost_id.encode() not in new.call("CLUSTER", "NODES")
     write_everywhere(three, "replaced")
@@ -245,7 +264,7 @@ def test_three_nodes_still_fail_over_after_a_replacement(three: Cluster, recipe:
     assert_serves(three, b"replaced")
 
 
-@runs("ShoalNodeDown", 1)
+@runs("ShoalNodeDown")
 def test_the_autopilot_is_paused(cluster: Cluster, recipe: Run, shell: Run) -> None:
     recipe(cluster)
     assert "nothing is done before --resume" in shell("ctl cluster autopilot --dry-run", cluster)

@@ -79,18 +79,16 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
             source = run(lambda: with_selection(source, selection, on_progress), ends=ENDS)
     plan = run(lambda: look_at(into, source, selection))
     if dry_run:
-        show_dry_run(plan, partial(predict_restore, into, source, selection), "restore", as_json=as_json)
+        predict = partial(predict_restore, into, source, selection)
+        show_dry_run(plan, predict, "restore", as_json=as_json, undoes_flush=options["before_flush"])
         return
     wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
     with show.transfer_progress(quiet=as_json) as on_progress:
         outcome = run(lambda: restore(into, source, on_progress, selection), ends=ENDS)
     if as_json:  # the plan was not shown
         outcome.notes += plan.risks
-    if options["before_flush"] and outcome.existing:
-        outcome.notes.append(
-            f"{count(outcome.existing, 'key', 'was')} written again after the flush, and kept. A counter or "
-            "a collection among them lacks its earlier content; --match KEY --replace restores that instead."
-        )
+    if options["before_flush"]:
+        outcome.notes += show.written_again(outcome)
     finish(outcome, as_json=as_json)
 
 
@@ -133,6 +131,7 @@ def show_dry_run(
     verb: Literal["import", "restore"],
     *,
     as_json: bool,
+    undoes_flush: bool = False,
 ) -> None:
     """Shows the plan, and fails if the run would leave something out."""
     if not as_json:
@@ -140,11 +139,14 @@ def show_dry_run(
     with show.transfer_progress(quiet=as_json) as on_progress:
         prediction = run(lambda: predict(on_progress), ends=ENDS)
     outcome = prediction.outcome
+    if undoes_flush:
+        prediction.warnings += show.written_again(outcome)
     lines = [*map(str.strip, show.left_out_lines(outcome)), *filter(None, [outcome.torn])]
     lines += [f"keys that do not fit: {text}" for text in prediction.shortages]
     if as_json:
         plan = dataclasses.replace(plan, risks=(*plan.risks, *prediction.warnings))
-        say(json_output.text({**show.restore_document(plan), "left_out": [*lines]}))
+        document = show.restore_document(plan) | show.existing_document(outcome)
+        say(json_output.text({**document, "left_out": [*lines]}))
         click.get_current_context().exit(EXIT_FAILED if lines else 0)
     for warning in prediction.warnings:
         warn(stdout(), warning)

@@ -104,6 +104,7 @@ class RestoreResult:
     `others` counts each "key" and "command" in databases that were not requested. `torn` says where a file
     was truncated. `closed` are the sources that refuse writes after a cut-over. `time_ms` is the restored
     point in time. `lasting_notes` outlast a new sync of a live import, and join `notes` at its end.
+    `existing_keys` holds the first of the `existing` keys, which were kept, each after its database.
     """
 
     restored: int = 0
@@ -134,6 +135,7 @@ class RestoreResult:
     closed: tuple[Address, ...] = ()
     notes: list[str] = field(default_factory=list)
     lasting_notes: list[str] = field(default_factory=list)
+    existing_keys: list[tuple[int, bytes]] = field(default_factory=list)
 
     @property
     def is_complete(self) -> bool:
@@ -155,6 +157,11 @@ class RestoreResult:
     def record_refusal(self, db: int, key: bytes, why: str) -> None:
         self.refused[key] = why
         self.refused_in.add((db, key))
+
+    def record_existing(self, db: int, key: bytes) -> None:
+        self.existing += 1
+        if len(self.existing_keys) < CONFLICTS_KEPT:
+            self.existing_keys.append((db, key))
 
     def conflict(self, key: bytes) -> None:
         self.conflict_count += 1

@@ -22,7 +22,7 @@ from ctl.render.json_output import Json
 from ctl.render.progress import bar
 from ctl.render.terminal import warn
 from ctl.snapshot import FEW_NODES
-from ctl.text import name_of, one_line, span
+from ctl.text import name_of, one_line, quoted, span
 
 SHOWN_CONFLICTS = 10
 
@@ -223,12 +223,38 @@ def _moment(time_ms: int | None) -> dict[str, Json]:
     return {} if time_ms is None else {"at": format_time(time_ms)}
 
 
+def existing_document(outcome: RestoreResult) -> dict[str, Json]:
+    return {
+        "skipped_existing": outcome.existing,
+        "existing_keys": [
+            {"db": db, "key": key.decode(errors="backslashreplace")}
+            for db, key in sorted(outcome.existing_keys)
+        ],
+    }
+
+
+def written_again(outcome: RestoreResult) -> list[str]:
+    """Notes on the keys that were kept when a flush was undone."""
+    if not outcome.existing:
+        return []
+    first = sorted(outcome.existing_keys)[:SHOWN_CONFLICTS]
+    names = ", ".join(f"{quoted(key.decode(errors='surrogateescape'))} (database {db})" for db, key in first)
+    if more := outcome.existing - len(first):
+        names += f" and {more:,} more (--json lists up to {CONFLICTS_KEPT:,})"
+    verb = "was" if outcome.existing == 1 else "were"
+    return [
+        f"{plural(outcome.existing, 'key')} {verb} written again after the flush, and kept: {names}.",
+        "A kept counter or queue lacks its earlier content. To merge it yourself, restore that into a spare "
+        "database: --match KEY --db N:SPARE. Restoring with --replace would discard the newer writes.",
+    ]
+
+
 def outcome_document(outcome: RestoreResult) -> dict[str, Json]:
     return {
         "done": True,
         "keys": outcome.restored,
         "bytes": outcome.size_bytes,
-        "skipped_existing": outcome.existing,
+        **existing_document(outcome),
         "conflicts": [key.decode(errors="backslashreplace") for key in outcome.conflicts],
         "conflict_count": outcome.conflict_count,
         "refused": {key.decode(errors="backslashreplace"): why for key, why in _first(outcome.refused)},

@@ -26,17 +26,20 @@ DEFAULT_VALIDITY_FACTOR = 10
 DEFAULT_PING_PERIOD_S = 10
 
 
-def explain_node(inspection: Inspection, member: Member, reports: Mapping[str, int]) -> Explanation:
+def explain_node(
+    inspection: Inspection, member: Member, reports: Mapping[str, int], successor: Member | None = None
+) -> Explanation:
     """Explains a node's state.
 
     `reports` has the result of CLUSTER COUNT-FAILURE-REPORTS for `member`, by the queried node's id.
+    `successor` has taken over its slots.
     """
     statements = [*_identity(inspection, member), *_answering(member)]
     statements += _opinions(inspection, member, reports)
     statements += _own_state(inspection.snapshot, member)
     statements += _refused_writes(member)
     if member.is_primary:
-        statements += _succession(inspection, member)
+        statements += _succession(inspection, member, successor)
     else:
         statements += _replica(inspection, member)
     facts: dict[str, str | int | None] = {
@@ -201,7 +204,7 @@ def _recorded(view: NodeView) -> tuple[str, ...]:
     return (f"in sync by the shard's record: {', '.join(sorted(known))}",) if known else ()
 
 
-def _succession(inspection: Inspection, member: Member) -> Iterator[Statement]:
+def _succession(inspection: Inspection, member: Member, successor: Member | None) -> Iterator[Statement]:
     """What happens to a primary's slots: which replica can take over, or why none does."""
     snapshot = inspection.snapshot
     replicas = snapshot.replicas_of(member.node_id)
@@ -218,8 +221,12 @@ def _succession(inspection: Inspection, member: Member) -> Iterator[Statement]:
                 evidence = (f"{count(behind, 'byte')} behind",) if behind is not None else ()
                 yield Statement(f"{replica.name} could take over.", evidence, "good")
         return
+    if successor:
+        shard = "both are in one shard (CLUSTER SHARDS)"
+        yield Statement(f"It has no slots any more: {successor.name} has taken over.", (shard,), "good")
+        return
     if not member.line.slots:
-        yield Statement("It owns no slots, so no replica has to take over.")
+        yield Statement("It has no slots any more, or never had any, so no election is pending.")
         return
     if not member.failed_by:
         yield Statement("An election starts when it is FAIL.")

@@ -18,6 +18,7 @@ Severity = Literal["error", "warning", "info"]
 SEVERITIES: tuple[Severity, ...] = ("error", "warning", "info")
 NO_SLOTS = SlotSet()
 FIX = "ctl cluster fix"
+ADD_NODE = "ctl cluster add-node HOST:PORT"
 
 
 @dataclass(frozen=True, slots=True)

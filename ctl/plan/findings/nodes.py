@@ -10,6 +10,7 @@ from ctl.plan.engines import MISREAD, clash
 from ctl.plan.failover import best_replica, failover_name, override_option, possible_loss
 from ctl.plan.findings.finding import FIX, Finding, Severity, count, names, role
 from ctl.plan.findings.streams import stream_error
+from ctl.plan.findings.voters import removal
 from ctl.plan.voters import is_gone, lost_majority
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from ctl.text import listed
@@ -76,7 +77,8 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> 
     """The explanation and the action for a failed member. `is_stuck`: no majority is left."""
     forget = f"{FIX} --forget {member.name}"
     if not member.line.slots:
-        return "It serves no slots.", f"Restart it. Only if it will never return: {forget}"
+        remove = forget if is_stuck else removal(snapshot, [member])
+        return "It serves no slots.", f"Restart it. Only if it will never return: {remove}"
     able = [replica for replica in snapshot.replicas_of(member.node_id) if replica.healthy]
     if able and is_stuck:
         return "No majority is left to elect its replica.", f"ctl cluster explain --node {member.name}"
@@ -116,9 +118,8 @@ def refused_addresses(inspection: Inspection) -> Iterator[Finding]:
                 "info",
                 "not-a-member",
                 f"{address} does not answer ({reason}), and no node of the cluster knows it",
-                "It was forgotten or never joined, but the local cluster's record still lists it. "
-                f"To drop it, move the folder {address.port} out of the cluster's directory, "
-                "then run `ctl cluster start`.",
+                "It was forgotten or never joined, but SHOAL_ADDR or the command line still names it. "
+                "Remove it there, or from the DNS name that resolves to it.",
             )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from ctl.inspection import Inspection
 from ctl.plan.durable import confirmation
-from ctl.plan.findings.finding import Finding, count, names
+from ctl.plan.findings.finding import ADD_NODE, Finding, count, names
 from ctl.plan.findings.streams import stream_error
 from ctl.plan.records import lacking_records, support_records
 from ctl.plan.voters import AUTO, WITHOUT_RECORDS, best_voters
@@ -131,7 +131,7 @@ def missing_records(inspection: Inspection) -> Iterator[Finding]:
     elif snapshot.named_voters:
         action = "Bring back or add the replicas that a write needs. The record then appears by itself."
     else:
-        action = AUTO if best_voters(snapshot) else "ctl cluster add-node --witness"
+        action = AUTO if best_voters(snapshot) else f"{ADD_NODE} --witness"
     yield Finding(
         "warning",
         "no-record",
@@ -191,7 +191,7 @@ def replica_count(inspection: Inspection) -> Iterator[Finding]:
                 f"{primary.name} has no live replica",
                 "If it fails, its slots are unavailable until it is back.",
                 (primary.node_id,),
-                f"ctl cluster add-node HOST:PORT --replica-of {primary.name}",
+                f"{ADD_NODE} --replica-of {primary.name}",
             )
 
 

@@ -1,11 +1,11 @@
-"""The remedy for a node of a local cluster that is not running: start it; do not forget or replace it."""
+"""Remedies for a local cluster. Above all, a stopped node is to be started, not forgotten or replaced."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from ctl.plan.findings.finding import Finding
+from ctl.plan.findings.finding import ADD_NODE, Finding
 from ctl.snapshot import Address, ClusterSnapshot, Member
 
 NOT_RUNNING = "connection refused"
@@ -23,7 +23,22 @@ def suggest_start(
         named = [] if len(ports) == len(stopped) > NAMED_MAX else ports  # without names it starts all
         action = " ".join(["ctl cluster start", *named])
         suggested.append(replace(finding, action=action) if ports else finding)
-    return suggested
+    return [_for_local_cluster(finding, snapshot) for finding in suggested] if local else suggested
+
+
+def _for_local_cluster(finding: Finding, snapshot: ClusterSnapshot) -> Finding:
+    """Here ctl starts new nodes itself, and takes its seeds from the cluster's record."""
+    if finding.code in ("failed", "voter-down", "few-primaries", "no-record", "no-replica"):
+        return replace(finding, action=finding.action.replace(ADD_NODE, "ctl cluster add-node"))
+    if finding.code == "not-a-member":
+        port = next(seed.port for seed in snapshot.unreachable if finding.text.startswith(f"{seed} "))
+        explanation = (
+            "It was forgotten or never joined, but the local cluster's record still lists it. "
+            f"To drop it, move the folder {port} out of the cluster's directory, "
+            "then run `ctl cluster start`."
+        )
+        return replace(finding, explanation=explanation)
+    return finding
 
 
 def _helps(snapshot: ClusterSnapshot, member: Member, finding: Finding) -> bool:

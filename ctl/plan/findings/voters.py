@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from ctl.inspection import Inspection
 from ctl.plan.failover import majority_remedy
-from ctl.plan.findings.finding import Finding, count, names
+from ctl.plan.findings.finding import ADD_NODE, FIX, Finding, count, names
 from ctl.plan.voters import AUTO, VOTERS_MIN, are_capable, best_voters, is_gone, lost_majority, voter_noun
-from ctl.snapshot import majority_of
+from ctl.snapshot import ClusterSnapshot, Member, majority_of
+
+
+def removal(snapshot: ClusterSnapshot, lost: Sequence[Member]) -> str:
+    """The commands that remove lost nodes. New nodes come first if no others can inherit their votes."""
+    forget = " ".join([FIX, *(f"--forget {member.name}" for member in lost)])
+    named = snapshot.named_voters
+    if named.isdisjoint(member.node_id for member in lost) or len(best_voters(snapshot)) >= len(named):
+        return forget
+    return f"{ADD_NODE} --replica{' for each' if len(lost) > 1 else ''}, then {forget}"
 
 
 def dead_voters(inspection: Inspection) -> Iterator[Finding]:
@@ -28,7 +37,7 @@ def dead_voters(inspection: Inspection) -> Iterator[Finding]:
         )
     elif dead and snapshot.named_voters:
         left = len(voters) - len(dead)
-        replace = AUTO if best_voters(snapshot) else f"ctl cluster add-node --replica, then {AUTO}"
+        replace = AUTO if len(best_voters(snapshot)) >= len(voters) else removal(snapshot, dead)
         yield Finding(
             "warning",
             "voter-down",
@@ -55,9 +64,9 @@ def few_primaries(inspection: Inspection) -> Iterator[Finding]:
     number = len(snapshot.slot_owners)
     if snapshot.named_voters or not 0 < number < VOTERS_MIN:
         return
-    action = "ctl cluster add-node HOST:PORT, then ctl cluster rebalance --use-empty"
+    action = f"{ADD_NODE}, then ctl cluster rebalance --use-empty"
     if are_capable(snapshot.views) and snapshot.replicas:
-        action = AUTO if number + len(snapshot.replicas) >= VOTERS_MIN else "ctl cluster add-node --witness"
+        action = AUTO if number + len(snapshot.replicas) >= VOTERS_MIN else f"{ADD_NODE} --witness"
     yield Finding(
         "warning",
         "few-primaries",

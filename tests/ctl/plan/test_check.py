@@ -55,6 +55,7 @@ def test_a_seed_nobody_knows(clusters: Any) -> None:
         found.text
         == "10.9.9.9:7000 does not answer (connection refused), and no node of the cluster knows it"
     )
+    assert "SHOAL_ADDR" in found.explanation
 
 
 def test_a_suspected_node_is_a_warning(clusters: Any) -> None:

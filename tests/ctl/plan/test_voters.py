@@ -19,6 +19,8 @@ from ctl.plan.change_file import parse, to_json
 from ctl.plan.check import Finding, check
 from ctl.plan.create import plan_layout, with_voters
 from ctl.plan.failover import plan_failover
+from ctl.plan.findings.stopped import suggest_start
+from ctl.plan.findings.voters import removal
 from ctl.plan.fix import FixOptions, plan_fix
 from ctl.plan.placement import Location, critical_domains
 from ctl.plan.rebalance import shares_of
@@ -219,6 +221,24 @@ def test_check_reports_the_state_of_the_voters(cluster: Any) -> None:
     assert findings(cluster("axy", "axy", dead="y"))["voter-down"].nodes == ids("y")
     assert "voters --force" in findings(cluster("axy", "axy", dead="xy"))["no-majority"].action
     assert "voters-changing" in findings(cluster("axy", "axy", to=""))
+
+
+def test_a_lost_voter_is_forgotten_once_a_node_can_inherit_its_vote(cluster: Any) -> None:
+    forget = "ctl cluster fix --forget 10.0.0.3:7002"
+    snapshot = cluster("axw", "axw", dead="w")
+    found = findings(snapshot)["voter-down"]
+    assert found.action.endswith(f": ctl cluster add-node HOST:PORT --replica, then {forget}")
+    [local] = suggest_start([found], snapshot, [snapshot.views[0].address])
+    assert local.action.endswith(f": ctl cluster add-node --replica, then {forget}")
+    for snapshot in (cluster("axwy", "axw", dead="w"), cluster("axw", dead="w")):
+        assert removal(snapshot, [snapshot.member(*ids("w"))]) == forget
+
+
+def test_a_dead_primary_without_slots_may_have_been_replaced(cluster: Any) -> None:
+    snapshot = cluster("axw", "axw", dead="w")
+    owner, dead = map(snapshot.member, ids("aw"))
+    for successor, text in ((owner, f"{owner.name} has taken over"), (None, "any more, or never had any")):
+        assert text in explain_node(Inspection(snapshot), dead, {}, successor).statements[-1].text
 
 
 @pytest.mark.parametrize("voters", ["", "axy"])

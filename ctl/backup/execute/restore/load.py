@@ -264,7 +264,7 @@ class KeyLoader:
         if again and self.was_empty:
             return True
         if self._existing == "skip":
-            self.outcome.existing += 1
+            self.outcome.record_existing(entry.db, entry.key)
         else:
             self.outcome.conflict(entry.key)
         return False

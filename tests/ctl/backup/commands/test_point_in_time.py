@@ -341,7 +341,12 @@ def test_each_shard_is_cut_at_its_own_flush(source: Source, target: Cluster, res
     wait_until(lambda: not first.call("FT._LIST"), "the index is dropped")
     first.call("SET", "{b}again", "new")
     source.now()
-    assert "1 key was written again" in restore("--before-flush", "--skip-existing", into=source.cluster)
+    undo = ("--before-flush", "--skip-existing")
+    kept = "1 key was written again after the flush, and kept: '{b}again' (database 0)."
+    predicted = restore(*undo, "--dry-run", "--json", into=source.cluster)
+    assert kept in predicted
+    assert '"existing_keys":[{"db":0,"key":"{b}again"}]' in predicted.replace(" ", "")
+    assert kept in restore(*undo, into=source.cluster)
     wait_until(lambda: first.call("FT.SEARCH", "index", "@name:{ada}")[0] == 1, "the index is rebuilt")
     first.call("DEL", "{b}user")
     assert content(source.cluster) == {"a": "after the first flush", "b": "last", "{b}again": "new"}

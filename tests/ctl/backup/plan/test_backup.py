@@ -23,6 +23,7 @@ from ctl.backup.plan.backup import (
 )
 from ctl.backup.plan.restore import CONFLICTS_KEPT, DatabaseMap, RestoreResult, backup_source, plan_restore
 from ctl.backup.plan.selection import EVERYTHING
+from ctl.backup.render.report import outcome_document, written_again
 from ctl.plan.steps import PlanError
 from gossip.slots import key_slot
 
@@ -215,3 +216,16 @@ def test_conflicts_are_counted_and_the_first_are_kept() -> None:
         outcome.conflict(b"%d" % number)
     assert outcome.conflict_count == CONFLICTS_KEPT + 5
     assert len(outcome.conflicts) == CONFLICTS_KEPT
+
+
+def test_the_first_kept_keys_are_named_with_their_databases() -> None:
+    outcome = RestoreResult()
+    assert written_again(outcome) == []
+    outcome.record_existing(1, b"a\n\x1b\xff")
+    assert outcome_document(outcome)["existing_keys"] == [{"db": 1, "key": "a\n\x1b\\xff"}]
+    for number in range(CONFLICTS_KEPT + 10):
+        outcome.record_existing(2, b"%d" % number)
+    assert len(outcome.existing_keys) == CONFLICTS_KEPT
+    named, _advice = written_again(outcome)
+    assert r"kept: $'a\n\x1b\xff' (database 1), 0 (database 2), " in named
+    assert "and 1,001 more" in named
