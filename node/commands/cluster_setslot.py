@@ -87,7 +87,8 @@ def setslot(
 
     def carry_out(core: Core, now_ms: int) -> None:
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
-        if concerns_shard and not is_claim and not from_primary:
+        # If IMPORTING is repeated, the owner may have served the whole slot in between.
+        if (concerns_shard or action is SlotAction.IMPORTING) and not is_claim and not from_primary:
             access.migrations.invalidate(SlotSet([slot]))
         if (action is SlotAction.MIGRATING or is_claim) and not from_primary:
             open_slots.hold_reply(client)
