@@ -29,10 +29,13 @@ def coverage(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     The reply has the bitmap of its slots, each migrating slot with its target, the number of keys in the
     slots that are not moving, and with DIGESTS a hash of each key in the given or else the migrating slots.
     While a handover between durable shards leaves keys on both, they report no slots.
+    With KEYS, the reply only says whether any database has keys.
     Only links may send it, so it needs no permission of its own.
     """
     if not client.origin_id:
         raise CommandError(b"ERR _COVERAGE is internal: only another node's proxy may send it")
+    if len(argv) == 2 and argv[1].upper() == b"KEYS":
+        return integer(int(any(db.count for db in client.databases)))
     given = [args.integer(arg) for arg in argv[2:]]
     if (len(argv) > 1 and argv[1].upper() != b"DIGESTS") or not all(0 <= slot < SLOT_COUNT for slot in given):
         raise args.syntax_error()

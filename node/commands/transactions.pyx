@@ -176,6 +176,8 @@ cdef int reserve(Call call) except -1 with gil:
         return 0
     if call.argc == 3 and call.arg_is(1, b"unfence"):
         return call.reply_integer(reservations.unfence(call.client))
+    if call.argc == 3 and call.arg_is(1, b"arrivals"):
+        return call.reply_integer(reservations.arrivals)
     if call.argc == 3 and call.arg_is(1, b"seal"):
         return call.reply_integer(reservations.seal(call.client, lease_ms))
     if call.argc == 3 and call.arg_is(1, b"drain"):  # `node.key_migration.in_flight` has held it up

@@ -12,6 +12,7 @@ cdef class Reservations:
     cdef dict _granted, _waiting  # by client, oldest first
     cdef dict _fences  # by client: what is left of the lease
     cdef set _sealed  # the clients whose fences are sealed
+    cdef long arrivals  # of keys from other nodes, while there may have been a fence
     cdef list _interrupted  # clients whose EXEC waits for the end of a slow script
     cdef bint _was_used  # since the last tick
 

@@ -16,7 +16,7 @@ still has the slots.
 
 A *fence* is a reservation of the whole node that excludes only other reservations and MIGRATE. KEYS, DBSIZE and FLUSHALL raise
 one at every primary (`node.proxy.commands.sweep`). `_RESERVE DRAIN` then waits for the keys in flight, and after
-`_RESERVE SEAL` the fence also keeps out those of other nodes.
+`_RESERVE SEAL` the fence also keeps out those of other nodes. `_RESERVE ARRIVALS` merely counts them.
 
 A worker grants a reservation with its slots locked and the node's lock, and releases it with the latter alone. The main thread
 does the rest: it queues waiters, raises fences, and sets SLOTS_RESERVED, which stays on until a whole tick has passed unused.
@@ -112,6 +112,7 @@ cdef class Reservations:
             return ADMITTED
         if call.command.identity in (RESERVE, MIGRATE, RESTORE_ASKING):
             ensure_node_lock()
+            self.arrivals += call.command.identity == RESTORE_ASKING
             return self._queue(call, flags)
         if not (_needs_all(call, flags) or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
             return ADMITTED

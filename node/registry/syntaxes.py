@@ -571,7 +571,7 @@ VSIM key:k format=<ELE | FP32 | VALUES> vector_or_element [WITHSCORES] [WITHATTR
 WAIT numreplicas:i timeout:i
 WAITAOF numlocal:i numreplicas:i timeout:i
 WATCH key:k...
-_RESERVE mode=<READ | WRITE | KEEP | FENCE | DRAIN | SEAL | UNFENCE> milliseconds:i [key...]
+_RESERVE mode=<READ | WRITE | KEEP | FENCE | ARRIVALS | DRAIN | SEAL | UNFENCE> milliseconds:i [key...]
 XACK key:k group id...
 XACKDEL key:k group [condition=<KEEPREF | DELREF | ACKED>] IDS ids=(numids:i id...)
 XADD key:k [NOMKSTREAM] [condition=<KEEPREF | DELREF | ACKED>] [idmp=<IDMPAUTO pid | IDMP idmp=(pid iid)>]
@@ -643,7 +643,7 @@ ZUNION numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE aggregate=<SUM | MIN 
     [WITHSCORES]
 ZUNIONSTORE destination:k numkeys:i key:k... [WEIGHTS weight:i...] [AGGREGATE aggregate=<SUM | MIN | MAX
     | COUNT>]
-_COVERAGE [digests=(DIGESTS [slot:i...])]
+_COVERAGE [report=<KEYS | digests=(DIGESTS [slot:i...])>]
 _HINT hint...
 _INVALIDATE action=<TARGET client-id:i | keys=(KEYS [name...])>
 """

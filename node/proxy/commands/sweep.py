@@ -11,15 +11,15 @@ it on all of them**:
 2. Each fence is sealed against arriving keys. Sealing it earlier would keep a MIGRATE from ending.
 3. Each node runs the request and ends its fence, so a slow shard holds up no other.
 
-The first attempt assumes that no slot is open, so it waits for no MIGRATE, and seals each fence at once.
+The first attempt assumes that no key moves. It neither waits for MIGRATE nor seals, and is void if a slot
+turns out to be open or a key arrives behind a fence.
 
-Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster,
-and any primary may be importing their keys.
+Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from functools import partial, reduce
 from operator import or_
 from typing import NamedTuple
@@ -37,6 +37,7 @@ from node.proxy.peers.topology import Address
 from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked
 from node.resp.encode import OK, ONE, array, command
 
+SLOTLESS_TIMEOUT_S = 2.0
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
 _OLD_NODE = (
     b"-CLUSTERDOWN A slot is moving key by key at a node before Shoal 0.12. Finish that move first\r\n"
@@ -82,8 +83,10 @@ class Sweep:
         self._uses_keys, self._with_digests, self._harmless = uses_keys, with_digests, harmless
         self._retry_budget = cluster.sender.retry_budget()
         self._importers: set[Address] = set()  # they may have no slots yet
+        self._expects_moves = False
         self._nodes: list[Address] = []  # of this attempt
-        self._fenced: set[PoolLink] = set()
+        self._holders: set[Address] = set()  # those of them that have keys to flush, but no slots
+        self._fenced: dict[PoolLink, bytes] = {}  # with the count of arrivals, if that has to stay the same
         self.changes: list[bytes] = []  # the replies of all attempts at a change
 
     async def run(self, *, is_change: bool = False) -> list[Answer]:
@@ -99,30 +102,50 @@ class Sweep:
                 last_reply = failed.last_reply
             finally:
                 while self._fenced:
-                    send(self._fenced.pop(), self._requests.unfence, 1)
+                    send(self._fenced.popitem()[0], self._requests.unfence, 1)
             budget.left_s = deadline_s - trio.current_time()
             if not await self._cluster.sender.pause(self._cluster.pool, budget):
                 raise PartFailedError(last_reply)
 
     async def _attempt(self, *, is_change: bool) -> list[Answer]:
         topology = self._cluster.topology
+        if is_change and self._uses_keys:
+            await self._find_holders()
         primaries = topology.primaries()
         if not primaries or len(primaries) < len(topology.shard_slots()):
             raise _RetryError
-        nodes = {*primaries, *self._importers.intersection(topology.everyone())}
+        nodes = {*primaries, *(self._importers | self._holders).intersection(topology.everyone())}
         self._nodes = sorted(nodes, key=topology.node_ids().__getitem__)
         if is_change:
             self._find_moves(await self._ask_all(self._survey))
         moves: dict[Address, set[bytes]] = {}
-        has_moves = self._uses_keys and bool(self._importers)
-        for node in self._nodes if has_moves or self._cluster.has_transactions else ():
-            await self._fence(node, b"DRAIN" if has_moves else b"SEAL")
-        if has_moves:
+        for node in self._nodes if self._expects_moves or self._cluster.has_transactions else ():
+            await self._fence(node)
+        if self._expects_moves:
             moves = self._find_moves(await self._ask_all(self._survey))
         answers = await self._ask_all(partial(self._run_at, moves, is_change=is_change))
         if self._find_moves(answers) != moves and self._with_digests:
             raise _RetryError
         return [answers[node] for node in self._nodes]
+
+    async def _find_holders(self) -> None:
+        """No owner names a primary that imports from Redis, or whose import has been given up."""
+        cluster, encode = self._cluster, self._requests.encode
+        self._holders = set()
+
+        async def ask(node: Address) -> None:
+            for request in (encode(b"_COVERAGE", b"KEYS"), encode(b"INFO", b"keyspace")):
+                reply = b"".join(
+                    await cluster.sender.try_all(cluster.pool, [node], request, SLOTLESS_TIMEOUT_S)
+                )
+                if not reply.startswith(b"-ERR"):
+                    break
+            if reply == ONE or b":keys=" in reply:
+                self._holders.add(node)
+
+        async with trio.open_nursery() as nursery:
+            for node in cluster.topology.others(with_replicas=False):
+                nursery.start_soon(ask, node)
 
     def _find_moves(self, answers: dict[Address, Answer]) -> dict[Address, set[bytes]]:
         """The slots that leave or reach each node key by key. Raises if this attempt cannot cover them."""
@@ -135,16 +158,15 @@ class Sweep:
                 self._importers.add(target)
                 for node in (source, target):
                     moves.setdefault(node, set()).add(slot)
-        if self._uses_keys and _has_foreign_owner(answers.values()):
-            for node in self._cluster.topology.others(with_replicas=False):
-                self._importers.add(node)
-                moves.setdefault(node, set())
-        if moves and ((self._uses_keys and not known) or not moves.keys() <= answers.keys()):
+        if moves and self._uses_keys and not self._expects_moves:
+            self._expects_moves = True
+            raise _NewImporterError
+        if not moves.keys() <= answers.keys():
             raise _NewImporterError if len(self._importers) > known else _RetryError
         for link in map(self._cluster.pool.links.get, moves if self._uses_keys else ()):
-            if link is not None and link.is_native and moves[link.node] and not self._stops_keys(link):
+            if link is not None and link.is_native and not self._stops_keys(link):
                 raise _RetryError(_OLD_NODE)
-        former = self._importers - moves.keys()  # one of them may be a replica by now
+        former = self._importers - self._holders - moves.keys()  # one of them may be a replica by now
         self._nodes = [node for node in self._nodes if answers[node].slots or node not in former]
         return moves
 
@@ -180,13 +202,16 @@ class Sweep:
             raise NoLinkError(link)
         return link
 
-    async def _fence(self, node: Address, next_step: bytes) -> None:
+    async def _fence(self, node: Address) -> None:
         try:
             link = await self._link_to(node)
             if link.is_native:
-                self._fenced.add(link)
-                steps = [b"FENCE", next_step] if self._stops_keys(link) else [b"FENCE"]
-                await self._call(link, [self._encode_step(step) for step in steps])
+                self._fenced[link], steps = b"", [b"FENCE"]
+                if self._stops_keys(link):
+                    steps.append(b"DRAIN" if self._expects_moves else b"ARRIVALS")
+                replies = await self._call(link, [self._encode_step(step) for step in steps])
+                if b"ARRIVALS" in steps:
+                    self._fenced[link] = replies[-1]
         except (NoLinkError, PartFailedError) as failed:
             _raise_for([failed.reply])
 
@@ -209,8 +234,10 @@ class Sweep:
             options = [b"DIGESTS", *moves.get(link.node, ())] if self._with_digests else []
             encode = self._requests.encode
             requests = [encode(b"_COVERAGE"), self._request, encode(b"_COVERAGE", *options)]
-        if is_fenced := self._is_fenced(link):
-            self._fenced.remove(link)
+        is_fenced = self._is_fenced(link)
+        if arrivals := self._fenced.pop(link, b""):
+            requests.append(self._encode_step(b"ARRIVALS"))
+        if is_fenced:
             requests.append(self._requests.unfence)
         replies = await self._call(link, requests, is_write=self._cluster.is_write)
         reply = replies[1 if link.is_native else 0]
@@ -218,6 +245,9 @@ class Sweep:
             self.changes.append(reply)
         if is_fenced and replies.pop() != ONE:
             raise NoLinkError  # the fence has expired
+        if arrivals and replies.pop() != arrivals:
+            self._expects_moves = True
+            raise NoLinkError
         if not link.is_native:
             return Answer(reply, assumed & self._slots_of(link.node), {}, None, array([]))
         return _parse_answer(reply, replies[0], replies[-1])
@@ -238,10 +268,6 @@ class Sweep:
     def _slots_of(self, node: Address) -> SlotSet:
         member = self._cluster.topology.member_at(node)
         return SlotSet() if member is None else member.slots
-
-
-def _has_foreign_owner(answers: Iterable[Answer]) -> bool:
-    return any(answer.slots and answer.key_count is None for answer in answers)
 
 
 def _raise_for(failures: list[bytes | None]) -> None:
@@ -265,8 +291,9 @@ async def change_every_shard(
     """Runs a request that may be repeated, and returns all its replies. Raises PartFailedError."""
     sweep = Sweep(cluster, argv, uses_keys=uses_keys, harmless=harmless)
     try:
-        if _has_foreign_owner(await sweep.run(is_change=True)) and uses_keys:
-            await sweep.run(is_change=True)  # without a fence, it may have moved a key behind the first run
+        answers = await sweep.run(is_change=True)
+        if uses_keys and any(answer.key_count is None for answer in answers):
+            await sweep.run(is_change=True)  # Redis has no fences, so a key may have evaded the first run
     except PartFailedError as failed:
         if sweep.changes and not failed.reply.startswith(b"-UNCONFIRMED"):
             raise PartFailedError(_PARTLY_DONE + failed.reply[1:]) from None

@@ -328,10 +328,12 @@ def test_an_importing_redis_gets_only_the_keys_that_the_owner_lacks(beside_redis
 def test_a_flush_reaches_a_node_that_imports_its_first_slot_from_redis(beside_redis):
     setup, client, _ = beside_redis
     redis, ours = setup.nodes
-    assert client.ask("SET", "c", 1) == b"OK"
+    ours.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    assert client.pipeline(("FLUSHALL",), ("SET", "c", 1)) == [b"OK"] * 2, "an empty node is left alone"
+    ours.call("CONFIG", "SET", "min-replicas-to-write", 0)
     open_between(redis, ours)
     redis.call("MIGRATE", "127.0.0.1", ours.port, "c", 0, 60_000)
-    assert client.pipeline(("KEYS", "*"), ("FLUSHALL",), ("GET", "c")) == [[b"c"], b"OK", None]
+    assert client.pipeline(("GET", "c"), ("FLUSHALL",), ("GET", "c")) == [b"1", b"OK", None]
 
 
 @pytest.mark.parametrize("others", [(), ("a",)], ids=["one slot", "two slots"])
@@ -348,3 +350,13 @@ def test_a_watch_at_the_importer_ends_if_only_the_owner_gives_up_the_move(start_
         assert cluster.admins[1].ask("INCR", "c") == 101 + number
         assert watcher.pipeline(("MULTI",), ("EXISTS", "c"), ("EXEC",))[-1] == [1], "no watch is left"
     assert cluster.admins[2].ask("DBSIZE") == 0
+
+
+def test_a_watch_at_the_importer_ends_when_the_slot_is_opened_again(start_cluster):
+    cluster = start_cluster()
+    open_slot(cluster, 1, 2)
+    watcher = cluster.connect(0, ("WATCH", "c"))
+    set_slot(cluster.admins[1], SLOT, "STABLE")
+    assert cluster.admins[1].pipeline(("SET", "c", 1), ("DEL", "c")) == [b"OK", 1]
+    open_slot(cluster, 1, 2)
+    assert watcher.pipeline(("MULTI",), ("INCR", "c"), ("EXEC",))[-1] is None

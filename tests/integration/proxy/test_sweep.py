@@ -8,8 +8,8 @@ import pytest
 
 from waiting import wait_until
 
-from .test_keyspace import migrate, open_slot
-from .test_transactions import KEYS, ON, calls, in_order, transaction
+from .test_keyspace import SLOT, migrate, open_slot
+from .test_transactions import KEYS, ON, calls, in_order, make_spare, transaction
 
 pytestmark = pytest.mark.extended
 
@@ -85,3 +85,29 @@ def test_a_flush_whose_fence_has_expired_is_not_repeated_after_the_timeout(start
     slow.ask("CLIENT", "UNPAUSE")
     assert client.next().startswith("-UNCONFIRMED")
     assert calls(slow, "flushall") == 1
+
+
+def test_a_key_may_arrive_until_all_nodes_are_fenced(start_cluster):
+    """Its MIGRATE may hold up a transaction that a later fence waits for."""
+    cluster = start_cluster(*ON, "--cluster-node-timeout", "600000")
+    client, (first, _, last) = cluster.connect(3, ("MSET", "a", 1, "b", 1, "c", 1)), in_order(cluster)
+    admin, key = cluster.admins[first], KEYS[first]
+    steps = calls(admin, "_reserve")
+    cluster.nodes[last].pause()
+    client.post(("KEYS", "*"))
+    wait_until(lambda: calls(admin, "_reserve") == steps + 2, "it is fenced")
+    assert admin.ask("RESTORE-ASKING", f"{{{key}}}new", 0, admin.ask("DUMP", key)) == b"OK"
+    cluster.nodes[last].resume()
+    assert len(client.next()) == 4
+    assert calls(admin, "keys") == 2
+
+
+def test_a_flush_reaches_the_keys_of_an_import_that_was_given_up(start_cluster):
+    cluster = start_cluster(*ON)
+    client, spare = cluster.connect(0, ("SET", "c", 1)), cluster.admins[3]
+    make_spare(cluster)
+    open_slot(cluster, 1, 3)
+    migrate(cluster, 1, 3, "c")
+    assert cluster.admins[1].ask("CLUSTER", "SETSLOT", SLOT, "STABLE") == b"OK"
+    assert client.ask("FLUSHALL") == b"OK"
+    assert spare.ask("DBSIZE") == 0

@@ -41,6 +41,14 @@ def in_order(cluster):
     return sorted(range(3), key=cluster.ids.__getitem__)
 
 
+def make_spare(cluster):
+    """Turns the replica into a primary without slots."""
+    cluster.admins[3].ask("CLUSTER", "RESET", "SOFT")
+    cluster.admins[3].ask("CLUSTER", "MEET", "127.0.0.1", cluster.nodes[0].port)
+    wait_until(lambda: all(each.ask("CLUSTER", "NODES").count(b"master") == 4 for each in cluster.admins))
+    wait_until(lambda: b"cluster_state:ok" in cluster.admins[3].ask("CLUSTER", "INFO"))
+
+
 @contextmanager
 def held_up(cluster, client, requests):
     """The last owner is paused, so the others keep their reservations. Afterwards EXEC's reply is next."""
@@ -202,10 +210,7 @@ def test_commands_on_the_whole_keyspace_see_no_half_while_a_slot_is_open(start_c
 @pytest.mark.extended
 def test_commands_on_the_whole_keyspace_see_no_half_while_a_primary_imports_its_first_slot(start_cluster):
     cluster, slot = start_cluster(*ON), key_slot(b"c")
-    cluster.admins[3].ask("CLUSTER", "RESET", "SOFT")
-    cluster.admins[3].ask("CLUSTER", "MEET", "127.0.0.1", cluster.nodes[0].port)
-    wait_until(lambda: all(each.ask("CLUSTER", "NODES").count(b"master") == 4 for each in cluster.admins))
-    wait_until(lambda: b"cluster_state:ok" in cluster.admins[3].ask("CLUSTER", "INFO"))
+    make_spare(cluster)
     assert cluster.admins[3].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[1]) == b"OK"
     assert cluster.admins[1].ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[3]) == b"OK"
     test_commands_on_the_whole_keyspace_see_no_half(cluster)
