@@ -208,7 +208,7 @@ class Journal:
 
     def follow(self, leftovers: Leftovers) -> None:
         """Records their changes from now on."""
-        leftovers.write = self._write
+        leftovers.on_record = [self._write]
 
     def lost(self, takers: Iterable[str]) -> None:
         self._write({"kind": "lost", "takers": list(takers)})

@@ -22,12 +22,12 @@ class SlotKey(NamedTuple):
 
 
 class Leftovers:
-    """`clean` has the source's replication ID by slot. `write` journals a record for a later `replay`."""
+    """`clean` has the source's replication ID by slot. `on_record` gets each change, for a later `replay`."""
 
     def __init__(self) -> None:
         self.clean: dict[int, str] = {}
         self.in_doubt: set[SlotKey] = set()
-        self.write: Callable[[dict[str, Any]], None] = lambda _: None
+        self.on_record: list[Callable[[dict[str, Any]], None]] = []
 
     def set_clean(self, slots: Iterable[int], replication_id: str) -> None:
         """An empty ID revokes it."""
@@ -53,5 +53,6 @@ class Leftovers:
             self._record({"kind": kind, "keys": [(db, slot, name.hex()) for db, slot, name in keys]})
 
     def _record(self, record: dict[str, Any]) -> None:
-        self.write(record)
+        for callback in self.on_record:
+            callback(record)
         self.replay(record)

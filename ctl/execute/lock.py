@@ -303,7 +303,7 @@ class Lock:
                 await self._withdraw()
 
 
-_LOST_HINT = "Stopped before the next step. Wait until no other ctl is running."
+_LOST_HINT = "Stopped before the next step. Wait until no other ctl is running. A flush also ends the lock."
 
 
 class LockKey:
