@@ -7,7 +7,7 @@ from functools import partial
 import trio
 
 from node.base.errors import CommandError
-from node.proxy.commands.sweep import SLOTLESS_TIMEOUT_S, change_every_shard
+from node.proxy.commands.sweep import change_every_shard
 from node.proxy.peers.retries import SlotRequest
 from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError, least_of
 from node.proxy.sessions.handlers import gathers, serves
@@ -15,6 +15,7 @@ from node.proxy.sessions.session import Plan, Session
 from node.registry.command import Command
 from node.resp.encode import OK, command, error
 
+SLOTLESS_TIMEOUT_S = 2.0
 _NOT_FOUND = b"-ERR Library not found\r\n"
 _PARTLY_LOADED = b"-UNCONFIRMED Not every shard has loaded the library. Repeat the request with REPLACE: "
 

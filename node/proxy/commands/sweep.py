@@ -37,7 +37,6 @@ from node.proxy.peers.topology import Address
 from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked
 from node.resp.encode import OK, ONE, array, command
 
-SLOTLESS_TIMEOUT_S = 2.0
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
 _OLD_NODE = (
     b"-CLUSTERDOWN A slot is moving key by key at a node before Shoal 0.12. Finish that move first\r\n"
@@ -135,9 +134,7 @@ class Sweep:
 
         async def ask(node: Address) -> None:
             for request in (encode(b"_COVERAGE", b"KEYS"), encode(b"INFO", b"keyspace")):
-                reply = b"".join(
-                    await cluster.sender.try_all(cluster.pool, [node], request, SLOTLESS_TIMEOUT_S)
-                )
+                reply = b"".join(await cluster.sender.try_all(cluster.pool, [node], request))
                 if not reply.startswith(b"-ERR"):
                     break
             if reply == ONE or b":keys=" in reply:
@@ -243,6 +240,9 @@ class Sweep:
         reply = replies[1 if link.is_native else 0]
         if is_change:
             self.changes.append(reply)
+            member = self._cluster.topology.member_at(link.node)
+            if self._cluster.note_slotless and member is not None and not member.slots:
+                self._cluster.note_slotless(member)
         if is_fenced and replies.pop() != ONE:
             raise NoLinkError  # the fence has expired
         if arrivals and replies.pop() != arrivals:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import trio
 
+from gossip.member import Member
 from node.base.free_memory import can_allocate
 from node.observe.python_heap import exempted
 from node.proxy.forwarding.frames import TOO_LARGE, elements
@@ -31,6 +32,7 @@ class ClusterClient(NamedTuple):
     encoder: Encoder
     is_write: bool
     has_transactions: bool = False  # across shards
+    note_slotless: Callable[[Member], None] | None = None  # for WAIT, if the request writes
 
     async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
         """Sends each request to the owner of its slot. Raises PartFailedError."""

@@ -32,6 +32,7 @@ class PendingWrites(WrittenSlots):
         self._earlier = NO_SLOTS  # those written before the last WAIT, for one that asks for more replicas
         self._lineages = lineages
         self._imported: dict[int, int] = {}  # by slot: the lineage that took a write without owning the slot
+        self._slotless: set[int] = set()  # the lineages that took a write for all shards, but own no slot
         self._may_be_lost = self._has_moved = self._has_failed = False
         self._waiting: trio.CancelScope | None = None
         lineages.listen(self._transferred)
@@ -44,6 +45,11 @@ class PendingWrites(WrittenSlots):
         if (lineage := lineage_of(primary)) is not None:
             self._may_be_lost |= self._imported.setdefault(slot, lineage) != lineage
 
+    def add_slotless(self, primary: Member) -> None:
+        """Records a flush or the like that has also run on a primary without slots."""
+        if (lineage := lineage_of(primary)) is not None:
+            self._slotless.add(lineage)
+
     def _slots(self) -> SlotSet:
         return SlotSet.from_bitmap(self.bitmap())
 
@@ -51,6 +57,7 @@ class PendingWrites(WrittenSlots):
         if not self.has_any(transfer.bitmap):
             return
         self._has_moved = True
+        self._slotless -= {transfer.lineage}
         for slot, lineage in list(self._imported.items()):
             if slot in transfer.slots and lineage == transfer.lineage:
                 del self._imported[slot]
@@ -111,7 +118,9 @@ class PendingWrites(WrittenSlots):
         return checked(replies)
 
     def _importers(self) -> list[Member | None]:
-        return [self._lineages.primary_with(lineage) for lineage in set(self._imported.values())]
+        return [
+            self._lineages.primary_with(lineage) for lineage in {*self._imported.values(), *self._slotless}
+        ]
 
     async def _have_survived(self, patience_s: float) -> bool:
         """Waits for the lineages of the written slots, and returns whether the writes have survived.
@@ -130,3 +139,4 @@ class PendingWrites(WrittenSlots):
         self._earlier |= self._slots()
         self.clear()
         self._imported.clear()
+        self._slotless.clear()

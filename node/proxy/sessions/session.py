@@ -217,6 +217,7 @@ class Session(BaseSession):
                     self.client.reply,
                     cmd.is_write,
                     self.spans_slots(),
+                    self.written.add_slotless if cmd.is_write else None,
                 ),
                 argv,
             )

@@ -111,3 +111,15 @@ def test_a_flush_reaches_the_keys_of_an_import_that_was_given_up(start_cluster):
     assert cluster.admins[1].ask("CLUSTER", "SETSLOT", SLOT, "STABLE") == b"OK"
     assert client.ask("FLUSHALL") == b"OK"
     assert spare.ask("DBSIZE") == 0
+
+
+def test_a_flush_waits_for_a_silent_spare_until_it_is_suspected(start_cluster):
+    cluster = start_cluster(*ON)
+    make_spare(cluster)
+    client, admin = cluster.connect(0, ("FLUSHALL",), ("SET", "b", 1)), cluster.admins[0]
+    cluster.nodes[3].pause()
+    client.post(("FLUSHALL",))
+    assert admin.pipeline(("BLPOP", "{b}none", 0.2), ("DBSIZE",)) == [None, 1]
+    admin.ask("CONFIG", "SET", "cluster-node-timeout", 4000)
+    assert (client.next(), admin.ask("DBSIZE")) == (b"OK", 0)
+    cluster.nodes[3].resume()

@@ -157,9 +157,10 @@ def test_a_primary_that_imports_its_first_slot_is_counted(connect, free_port):
         source, target = cluster.primary_of("a"), cluster.join(cluster.start_node())
         open_slot(cluster.slot_of("a"), source, target)
         client = connect(source, "WAIT 1 0", "SET a 1")
-        assert ask(client, "WAIT 1 50") == 0
+        flusher = connect(source, "FLUSHALL")
+        assert ask(client, "WAIT 1 50") == ask(flusher, "WAIT 1 200") == 0
         target.kill()
-        assert ask(client, "WAIT 1 0") == "UNCONFIRMED"
+        assert ask(client, "WAIT 1 0") == ask(flusher, "WAIT 1 0") == "UNCONFIRMED"
 
 
 def test_a_write_at_the_target_of_an_open_slot(cluster, connect):
