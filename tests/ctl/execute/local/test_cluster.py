@@ -44,7 +44,7 @@ def test_starting_nodes_and_changing_the_password_do_not_undo_each_other(tmp_pat
 
 
 async def test_callers_with_stale_records_neither_lose_a_process_nor_start_it_twice(tmp_path: Path) -> None:
-    stale, server = prepared(tmp_path / "c"), ("sh", "-c", "exec sleep 60")
+    stale, server = prepared(tmp_path / "c"), ("sh", "-c", '[ -f "$0" ] && exec sleep 60')
     first = local.launch(stale, stale.nodes[:1], server).nodes[0]
     local.launch(stale, stale.nodes[1:], server)
     local.launch(stale, stale.nodes[:1], server)
