@@ -236,7 +236,11 @@ class Router:
             # The copy of an expired key may outlive it, and a watch on one would not see it leave.
             due = named if command.name == b"WATCH" else sent
             return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in due) else None
-        return TRYAGAIN if here or sent else self._redirect(b"ASK", client, slot, target)
+        if here or sent:
+            return TRYAGAIN
+        if client.origin_id and client.in_transaction and command.is_queued and not client.in_unit:
+            return None  # a proxy would take the whole transaction along, so EXEC or _RESERVE decides
+        return self._redirect(b"ASK", client, slot, target)
 
     def _redirect(self, kind: bytes, client: Client, slot: int, owner: Member) -> bytes:
         """Encodes a redirect. An empty host means the one that the client already used."""

@@ -10,6 +10,8 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from node.resp.encode import OK
+
 UNPROVEN_LOGIN = (
     b"-CLUSTERDOWN Another node cannot verify this user's login: "
     b"give the user the same password on all nodes, or give them the same masterauth\r\n"
@@ -26,6 +28,7 @@ _NOT_NOW = re.compile(
     rb"|UNBLOCKED force unblock from blocking operation.*"
     rb")\r\n"
 )
+_APART = b"-TRYAGAIN Multiple keys request during rehashing of slot\r\n"
 _ABORTED = b"-EXECABORT Transaction discarded because of previous errors"
 
 
@@ -46,6 +49,8 @@ def outcome(replies: list[bytes]) -> bytes:
     if replies[-1].startswith(_ABORTED):
         cause = next((reply for reply in replies[:-1] if reply.startswith(b"-")), None)
         if cause is not None:
+            if cause.startswith(b"-ASK ") and not set(replies[:-1]) <= {OK, cause}:
+                cause = _APART  # the owner serves its other keys, even if the importer has copies
             is_redirect = cause.startswith((b"-MOVED ", b"-ASK "))
             return cause if is_redirect else aborted_by(cause)
     return replies[-1]

@@ -360,3 +360,31 @@ def test_a_watch_at_the_importer_ends_when_the_slot_is_opened_again(start_cluste
     assert cluster.admins[1].pipeline(("SET", "c", 1), ("DEL", "c")) == [b"OK", 1]
     open_slot(cluster, 1, 2)
     assert watcher.pipeline(("MULTI",), ("INCR", "c"), ("EXEC",))[-1] is None
+
+
+@pytest.mark.parametrize("others", [(), (("INCR", "b"),)], ids=["one slot", "two slots"])
+def test_a_transaction_does_not_follow_ask_to_a_copy_of_a_key_that_has_not_moved(start_cluster, others):
+    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    clients, source = [cluster.connect(number, ("SET", "c", 0)) for number in range(4)], cluster.admins[1]
+    migrate = ("MIGRATE", "127.0.0.1", cluster.nodes[2].port, "c", 0, 60_000)
+    open_slot(cluster, 1, 2)
+    assert source.ask(*migrate, "COPY") == b"OK"
+    for client in clients:
+        assert client.pipeline(("MULTI",), ("PING",), ("INCR", "{c}n"), *others, ("EXEC",))[-1][0] == b"PONG"
+        client.pipeline(("MULTI",), ("INCR", "{c}n"), ("INCR", "c"), *others)
+        client.post(("EXEC",))
+    wait_until(lambda: "errorstat_TRYAGAIN" in source.info("errorstats"))
+    assert source.ask(*migrate, "REPLACE") == b"OK"
+    assert sorted(client.next()[1] for client in clients) == [1, 2, 3, 4]
+    assert clients[0].ask("MGET", "c", "{c}n") == [b"4", b"8"]
+
+
+def test_nor_does_it_follow_the_ask_of_redis(beside_redis):
+    setup, client, _ = beside_redis
+    redis, ours = setup.nodes
+    assert client.ask("SET", "c", 0) == b"OK"
+    open_between(redis, ours)
+    redis.call("MIGRATE", "127.0.0.1", ours.port, "c", 0, 60_000, "COPY")
+    assert client.pipeline(("MULTI",), ("INCR", "{c}n"), ("EXEC",))[-1] == [1]
+    ours.call("CONFIG", "SET", "cluster-proxy-timeout", 100)
+    assert "not executed" in client.pipeline(("MULTI",), ("INCR", "{c}n"), ("INCR", "c"), ("EXEC",))[-1]
