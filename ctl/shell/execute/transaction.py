@@ -19,10 +19,12 @@ from ctl.shell.execute.connections import SETTINGS, Connection, Value, not_run, 
 from ctl.shell.execute.proxy import NoProxyError
 from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.table import Argv
+from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
 
 _UNWATCHED = "none has watched its keys: start again with WATCH"
 _ABORTED = "EXECABORT Transaction discarded because of previous errors."
+_SPLIT = "TRYAGAIN the slot is moving, and some keys may still be on %s; the transaction did not run"
 
 
 class Transaction:
@@ -38,6 +40,8 @@ class Transaction:
         self._has_errors = False
         self._connection: Connection | None = None
         self._standby: Connection | None = None
+        self._asked_by: Address | None = None
+        self._watched_slot: int | None = None
         self._queued: list[Request] = []
 
     @property
@@ -59,6 +63,7 @@ class Transaction:
             if isinstance(reply, ReplyError):
                 return reply
             self._connection, self.is_watching = connection, True
+            self._watched_slot = self._router.slot_of(request)
             if self._router.is_sharded and self._router.proxy.is_due and not connection.proxied_by:
                 with suppress(ReplyError):
                     self._standby = await self._router.proxy.connect()
@@ -132,7 +137,7 @@ class Transaction:
         self._connection = None
 
     async def _leave(self) -> None:
-        connection, self._connection = self._connection, None
+        connection, self._connection, self._asked_by = self._connection, None, None
         await _release(connection, b"DISCARD" if self.is_open else b"UNWATCH")
 
     async def _send(self, argv: Argv) -> Value:
@@ -142,6 +147,8 @@ class Transaction:
             )
         try:
             for _ in range(REDIRECTS_MAX):
+                if argv == [b"EXEC"] and self._asked_by and self._asked_by != self._connection.node:
+                    await self._require_keys_moved(self._asked_by, self._connection.node)
                 reply = await self._call(self._connection, argv)
                 if self._connection.proxied_by:
                     return reply
@@ -152,8 +159,13 @@ class Transaction:
                     return reply
                 if self.is_watching and argv == [b"EXEC"]:
                     raise ReplyError("CROSSSLOT the slot of the transaction has moved since WATCH")
+                if redirect.slot == self._watched_slot and not self._standby:
+                    raise ReplyError("CROSSSLOT the slot of the watched keys is moving, or has moved")
+                source = self._connection.node
                 if self.is_watching or not await self._move(redirect):
                     break
+                if redirect.is_ask and argv != [b"EXEC"]:  # the reply to EXEC covers all keys
+                    self._asked_by = source
             return await self._call(await self._move_to_proxy(), argv)
         except BaseException:
             await self._abandon()
@@ -181,6 +193,26 @@ class Transaction:
                 await retries.pause(error)
                 redirect = redirect._replace(target=self._router.node_for(redirect.slot), is_ask=False)
         return await self._queue_again(self._connection, asking=redirect.is_ask)
+
+    async def _require_keys_moved(self, owner: Address, importer: Address) -> None:
+        """ASK covers one command, and the importer may have a stale copy of another's key. So the owner must
+        redirect them all. It cannot vouch for keys after a SELECT, which it only queues.
+        """
+        connection = None
+        try:
+            connection = await self._router.pool.get(owner)
+            if isinstance(refusal := (await connection.call([b"MULTI"]))[0], ReplyError):
+                raise refusal
+            replies = await connection.call(*(argv for _, argv in self._queued))
+        except LinkError as error:
+            raise not_run(error) from error
+        finally:
+            await _release(connection, b"DISCARD")
+        for (spec, argv), reply in zip(self._queued, replies, strict=True):
+            redirect = self._router.redirect_in(owner, reply)
+            runs_anywhere = spec.is_known and spec.name != "select" and spec.first_key(argv) is None
+            if not (redirect.target == importer if redirect else runs_anywhere):
+                raise ReplyError(_SPLIT % str(owner))
 
     async def _move_to_proxy(self) -> Connection:
         await self._leave()

@@ -1,5 +1,6 @@
 """A cluster of Shoal, Redis or Valkey behaves like one server. The keys a, b and c are on three shards."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -98,19 +99,46 @@ def test_a_transaction_across_slots_asks_for_a_proxy_port(shell, cluster, script
     assert "cluster-proxy-port" in shell(cluster.url, typed=script, status=1).stderr
 
 
-def test_a_slot_that_moves_key_by_key(shell, cluster):
+@pytest.fixture
+def moving(cluster):
+    """The slot of `a` is open, and its source has the key {a}old."""
     slot, source, target = cluster.slot_of("a"), cluster.primary_of("a"), cluster.primary_of("c")
+    source.call("SET", "{a}old", 1)
     target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source.node_id)
     source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", target.node_id)
-    try:
-        assert shell.replies(cluster.url, "INCR a; INCR a; MULTI; INCR a; INCR a; EXEC")[-1] == [3, 4]
-        script = "DBSIZE; KEYS *; RANDOMKEY; SCAN 0; FLUSHALL; FLUSHDB"
-        assert shell.replies(cluster.url, script, "--timeout", "0", status=1) == ["-TRYAGAIN"] * 6
-        assert target.call("CLUSTER", "COUNTKEYSINSLOT", slot) == 1
-    finally:
-        for node in (source, target):
-            node.call("FLUSHALL")
-            node.call("CLUSTER", "SETSLOT", slot, "STABLE")
+    yield slot, source, target
+    for node in (source, target):
+        node.call("FLUSHALL")
+        node.call("CLUSTER", "SETSLOT", slot, "STABLE")
+
+
+def test_a_slot_that_moves_key_by_key(shell, cluster, moving):
+    slot, _, target = moving
+    assert shell.replies(cluster.url, "INCR a; INCR a; MULTI; INCR a; INCR a; EXEC")[-1] == [3, 4]
+    script = "DBSIZE; KEYS *; RANDOMKEY; SCAN 0; FLUSHALL; FLUSHDB"
+    assert shell.replies(cluster.url, script, "--timeout", "0", status=1) == ["-TRYAGAIN"] * 6
+    assert target.call("CLUSTER", "COUNTKEYSINSLOT", slot) == 1
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "MULTI; INCR a; INCR {a}old",
+        "MULTI; INCR {a}old; INCR a",
+        "MULTI; INCR a; DEL a {a}old",
+        "MULTI; INCR a; EVAL 'return 1' 1 {a}old",
+        "WATCH a; MULTI; INCR {a}old",
+        "WATCH {a}old; MULTI; INCR a; INCR {a}old",
+    ],
+)
+def test_a_transaction_never_uses_a_leftover_copy(shell, cluster, moving, start):
+    _, source, target = moving
+    source.call("MIGRATE", target.host, target.port, "{a}old", 0, 60_000, "COPY")
+    script = f"INCR a; {start}; EXEC".replace(";", "\n")
+    assert re.search("is moving|rehashing of slot", shell(cluster.url, typed=script, status=1).stderr)
+    assert shell.replies(cluster.url, "GET a; GET {a}old") == ["1", "1"]
+    source.call("DEL", "{a}old")
+    assert shell.replies(cluster.url, "MULTI; INCR a; PING; INCR {a}old; EXEC")[-1] == [2, "PONG", 2]
 
 
 @pytest.mark.extended
