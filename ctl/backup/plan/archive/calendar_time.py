@@ -54,7 +54,7 @@ def parse_calendar_time(text: str, archived_ms: range, local_zone: tzinfo | None
         day = _days(text, archived_ms, local_zone)[-1]
         raise _ambiguous(text, "it has no time of day", [f"{day}T00:00:00Z", f"{day}T23:59:59Z"])
     day_text = (text[: found.start()] + text[found.end() :]).strip(" ,").lower()
-    clock = _clock(found, has_year=bool(re.search(r"\d{4}", day_text)))
+    clock = _clock(found, day_text)
     is_local = found["zone"] or found["am_pm"] or day_text in _DAYS_AGO
     zones = [clock.tzinfo] if clock.tzinfo else [local_zone] if is_local else [local_zone, UTC]
     by_zone = []
@@ -90,12 +90,24 @@ def _only_reading(found: re.Match[str], by_zone: list[dict[int, str]]) -> int:
     raise _ambiguous(found.string, " and ".join(reasons), (candidates[time_ms] for time_ms in latest))
 
 
-def _clock(found: re.Match[str], *, has_year: bool) -> time:
+def _may_be_range(found: re.Match[str], day_text: str) -> bool:
+    """A minus sign starts an offset only in ISO 8601, and as `date` and logs write it."""
+    offset = found["offset"] or ""
+    if not offset.startswith("-"):
+        return False
+    is_stamp = found["seconds"] or re.fullmatch(r"-\d{4}", offset)
+    if is_stamp and f" {offset}" in found[0] and re.search(r"\d{4}", day_text):
+        return False
+    is_iso = found.start() and re.fullmatch(r"\d{4}-?\d\d-?\d\d", day_text) if day_text else is_stamp
+    return bool(found["am_pm"]) or not is_iso
+
+
+def _clock(found: re.Match[str], day_text: str) -> time:
     offset = "+00" if found["utc"] else found["offset"] or ""
-    if re.fullmatch(r"-\d\d(:\d\d)?", offset) and not (has_year or found["seconds"]):
+    if _may_be_range(found, day_text):
         raise UsageError(
             f"'{one_line(found.string)}' is ambiguous: it looks like a range of times",
-            "Give one time. With a zone offset, add the full date or write four digits, such as -0500.",
+            "Give one time. With a zone offset, write it as 2026-07-01T09:30-05:00.",
         )
     clock = parser.parse(f"2000-01-01T{found['clock'].replace(',', '.')}{found['am_pm'] or ''}").time()
     # dateutil would take +00 for the local zone if that is named UTC, as with TZ=UTC-8.

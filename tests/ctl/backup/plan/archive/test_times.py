@@ -44,8 +44,8 @@ def candidates(error):
         "Wed 01 Jul 2026 14:00:00 CEST", "Wed, 01 Jul 2026 14:00:00 +0200", "Wed Jul 1 09:00:00 -03 2026",
         "2:00pm", "2 PM", "Today at 14:00", "14:00 today", "July 1, 2026, 2pm", "2pm Jul 1", "1 Jul 12:00Z",
         "2026-07-01T02:00-10:00", "2026-07-01 02:00:00-10:00", "02:00-1000", "2026-07-01 07:00-05:00",
-        "2026-07-01 03:00-09:00", "2026-07-01 04:00 -08", "2026-07-01 12:00-00:00", "1 Jul 2026 9:30-02:30",
-        "07:00:00-05:00",
+        "2026-07-01 03:00-09:00", "2026-07-01 04:00 -08", "2026-07-01 12:00-00:00",
+        "07:00:00-05:00", "Wed, 01 Jul 2026 07:00 -0500", "Wed 01 Jul 2026 09:00:00 AM -03",
     ],
 )  # fmt: skip
 def test_forms(text):
@@ -90,13 +90,25 @@ def test_invalid_times(text):
         parse(text)
 
 
-@pytest.mark.parametrize("day", ["", "yesterday ", "1 Jul "])
+@pytest.mark.parametrize("day", ["", "yesterday ", "1 Jul ", "1 Jul 2026 "])
 @pytest.mark.parametrize(
     "text", ["09:30-10:00", "9:30-10", "14:30-15:00", "23:30-00:30", "22:00-06:00", "2:30pm-04:00"]
 )
 def test_a_range_is_not_an_offset(day, text):
     with pytest.raises(UsageError, match="looks like a range"):
         parse(day + text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "yesterday 09:30:00-10:00", "yesterday 9:30-1000", "1 Jul 2026 9am-10", "1 Jul 2026 09:30:00-10:00",
+        "2026-07-01 2:30pm-03:00", "09:30-10:00 2026-07-01", "1 Jul 2026 9:30 -10",
+    ],
+)  # fmt: skip
+def test_seconds_or_a_year_do_not_make_a_range_an_offset(text):
+    with pytest.raises(UsageError, match="looks like a range"):
+        parse(text)
 
 
 @pytest.mark.parametrize(
