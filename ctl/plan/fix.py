@@ -198,9 +198,13 @@ def dead_member(snapshot: ClusterSnapshot, name: str) -> Member:
     """The member to forget. Raises PlanError if it or one of its replicas may still run."""
     member = find_one(snapshot, name)
     if member.reachable:
+        displaced = [each for each in snapshot.members if each.address in (None, member.address)]
+        old_ids = " or ".join(each.node_id[:8] for each in displaced if not each.reachable)
         raise PlanError(
             f"{member.name} answers, and a live node cannot be forgotten",
-            f"`ctl cluster remove-node {member.name}` moves its slots away first.",
+            f"If you mean a node that had this address before, give its ID: {old_ids}."
+            if old_ids
+            else f"`ctl cluster remove-node {member.name}` moves its slots away first.",
         )
     if any(each.reachable for each in snapshot.replicas_of(member.node_id)):
         best = best_replica(snapshot, member)

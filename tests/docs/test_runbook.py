@@ -186,19 +186,27 @@ def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
 
 
 @runs("Merging a queue", 0, 0)
-def test_a_merged_queue_has_all_jobs_in_order(cluster: Cluster, recipe: Run, tmp_path: Path) -> None:
-    jobs = [b"first\r\n", b"\xff\x00second", b"third", b"fourth"]
+def test_a_merged_queue_has_all_jobs_in_order(
+    cluster: Cluster, recipe: Run, shell: Run, tmp_path: Path
+) -> None:
+    jobs, odd = [b"first\r\n", b"\xff\x00second", b"third", b"fourth"], r"App\Jobs [1]*"
     with redis.Redis.from_url(cluster.proxy_url, db=1) as queues:
-        queues.pipeline(transaction=False).lpush("left", *jobs[:2]).rpush("right", *jobs[:2]).execute()
+        queues.pipeline().lpush("left", *jobs[:2]).rpush(odd, *jobs[:2]).set("retyped", 1).execute()
         with Archiver(tmp_path / "b", "--addr", cluster.nodes[0].address) as archiver:
             archiver.moment()
             queues.flushall()
             archiver.moment()
-        for key, push, pop in (("left", "LPUSH", queues.rpop), ("right", "RPUSH", queues.lpop)):
-            queues.execute_command(push, key, *jobs[2:])
-            recipe(cluster, ARCHIVE=str(archiver.folder), DB="1", SPARE="15", KEY=key, PUSH=push)
-            assert pop(key, 10) == jobs
-    assert not any(b"db15" in node.call("INFO", "keyspace") for node in cluster.nodes)
+        queues.pipeline().lpush("left", *jobs[2:]).rpush(odd, *jobs[2:]).rpush("retyped", "new").execute()
+        queues.expire(odd, 3600)
+        given = {"ARCHIVE": str(archiver.folder), "DB": "1"}
+        recipe(cluster, **given, SPARE="14", KEY="left", PUSH="LPUSH")
+        recipe(cluster, **given, SPARE="15", KEY=odd, PUSH="RPUSH")
+        attempt = f"{{ {RECIPES['Merging a queue', 0]} }} || echo stopped"
+        for spare, key in (("1", "left"), ("14", "left"), ("13", "retyped")):
+            assert "stopped" in shell(attempt, cluster, **given, SPARE=spare, KEY=key, PUSH="LPUSH")
+        assert queues.ttl("left") < 0 < queues.ttl(odd)
+        assert queues.rpop("left", 10) == queues.lpop(odd, 10) == jobs
+        assert queues.lpop("retyped", 10) == [b"new"]
 
 
 @runs("A mistaken FLUSHALL without an archive", 0, 1, 2, 3, 4)
@@ -257,7 +265,7 @@ def test_three_nodes_still_fail_over_after_a_replacement(three: Cluster, recipe:
     said = " ".join(shell(f"ctl cluster check; ctl cluster explain --node {lost.address}", three).split())
     assert "never return: ctl cluster add-node HOST:PORT --replica, then ctl cluster fix --forget" in said
     assert f"{three.primary_of('a').address} has taken over" in said
-    recipe(three, NODE=lost.address, NEW=new.address)
+    recipe(three, OLD_ID=lost_id, NEW=new.address)
     assert lost_id.encode() not in new.call("CLUSTER", "NODES")
     write_everywhere(three, "replaced")
     three.primary_of("a").kill()

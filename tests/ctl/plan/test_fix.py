@@ -235,6 +235,15 @@ def test_dead_nodes_are_forgotten_only_where_named(clusters: Any) -> None:
     assert owners == {"b", "c"}
 
 
+def test_a_reused_address_leads_to_the_old_id(clusters: Any) -> None:
+    specs = clusters.three_shards()
+    specs[3].answers = False
+    edit = {(viewer, "x"): {"flags": {"fail", "noaddr"}, "address": None} for viewer in "abcyz"}
+    with pytest.raises(PlanError) as refusal:
+        diagnose(clusters, clusters.build(*specs, edit=edit), wishes=FixOptions(forget=("7001",)))
+    assert refusal.value.hint.endswith(f"give its ID: {clusters.node_id('x')[:8]}.")
+
+
 def test_a_node_that_answers_or_has_a_successor_is_not_forgotten(clusters: Any) -> None:
     with pytest.raises(PlanError, match="a live node cannot be forgotten"):
         diagnose(clusters, dead_shard(clusters), wishes=FixOptions(forget=("7001",)))
