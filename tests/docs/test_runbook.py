@@ -185,6 +185,26 @@ def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
     assert client.mget("untouched", "last", "rewritten") == ["old", None, "new"]
 
 
+@runs("Merging kept keys")
+def test_the_old_values_of_kept_keys_are_restored_beside_the_new(
+    cluster: Cluster, client: Any, recipe: Run, tmp_path: Path
+) -> None:
+    client.pipeline().hset("shop:ada", "old", 1).set("shop:orders", 100).set("other", 1).execute()
+    with Archiver(tmp_path / "b", "--addr", cluster.nodes[0].address) as archiver:
+        archiver.moment()
+        client.flushall()
+        archiver.moment()
+    client.pipeline().hset("shop:ada", "new", 2).incr("shop:orders").execute()
+    recipe(cluster, ARCHIVE=str(archiver.folder), DB="0", SPARE="15", PATTERN="shop:*")
+    assert (client.hgetall("shop:ada"), client.get("shop:orders")) == ({"new": "2"}, "1")
+    with redis.Redis.from_url(cluster.proxy_url, db=15, decode_responses=True) as spare:
+        assert (spare.hgetall("shop:ada"), spare.get("shop:orders"), spare.dbsize()) == (
+            {"old": "1"},
+            "100",
+            2,
+        )
+
+
 @runs("Merging a queue", 0, 0)
 def test_a_merged_queue_has_all_jobs_in_order(
     cluster: Cluster, recipe: Run, shell: Run, tmp_path: Path

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
-from itertools import islice
+from itertools import groupby, islice
+from operator import itemgetter
 from pathlib import Path
 
 from rich.console import Console
@@ -234,18 +235,25 @@ def existing_document(outcome: RestoreResult) -> dict[str, Json]:
 
 
 def written_again(outcome: RestoreResult) -> list[str]:
-    """Notes on the keys that were kept when a flush was undone."""
+    """Notes on the keys that were kept when a flush was undone.
+
+    They name every recorded key, since a later run cannot tell them from those that this one has restored.
+    """
     if not outcome.existing:
         return []
-    first = sorted(outcome.existing_keys)[:SHOWN_CONFLICTS]
-    names = ", ".join(f"{quoted(key.decode(errors='surrogateescape'))} (database {db})" for db, key in first)
-    if more := outcome.existing - len(first):
-        names += f" and {more:,} more (--json lists up to {CONFLICTS_KEPT:,})"
-    verb = "was" if outcome.existing == 1 else "were"
+    notes = [
+        f"Kept in database {db}: " + " ".join(quoted(key.decode(errors="surrogateescape")) for _, key in keys)
+        for db, keys in groupby(sorted(outcome.existing_keys), key=itemgetter(0))
+    ]
+    if more := outcome.existing - len(outcome.existing_keys):
+        notes.append(
+            f"{plural(more, 'kept key')} not named. Before a restore, narrow a dry run with --match."
+        )
     return [
-        f"{plural(outcome.existing, 'key')} {verb} written again after the flush, and kept: {names}.",
-        "A kept counter or queue lacks its earlier content. To merge it yourself, restore that into a spare "
-        "database: --match KEY --db N:SPARE. Restoring with --replace would discard the newer writes.",
+        *notes,
+        "A counter or collection that clients have written since the flush lacks its earlier content. To "
+        "merge it yourself, restore that into a spare database: --match KEY --db N:SPARE. Restoring with "
+        "--replace would discard the newer writes.",
     ]
 
 

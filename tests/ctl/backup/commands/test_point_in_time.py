@@ -342,7 +342,7 @@ def test_each_shard_is_cut_at_its_own_flush(source: Source, target: Cluster, res
     first.call("SET", "{b}again", "new")
     source.now()
     undo = ("--before-flush", "--skip-existing")
-    kept = "1 key was written again after the flush, and kept: '{b}again' (database 0)."
+    kept = "Kept in database 0: '{b}again'"
     predicted = restore(*undo, "--dry-run", "--json", into=source.cluster)
     assert kept in predicted
     assert '"existing_keys":[{"db":0,"key":"{b}again"}]' in predicted.replace(" ", "")

@@ -226,6 +226,9 @@ def test_the_first_kept_keys_are_named_with_their_databases() -> None:
     for number in range(CONFLICTS_KEPT + 10):
         outcome.record_existing(2, b"%d" % number)
     assert len(outcome.existing_keys) == CONFLICTS_KEPT
-    named, _advice = written_again(outcome)
-    assert r"kept: $'a\n\x1b\xff' (database 1), 0 (database 2), " in named
-    assert "and 1,001 more" in named
+    first, second, rest, _advice = written_again(outcome)
+    assert first == r"Kept in database 1: $'a\n\x1b\xff'"
+    assert sorted(map(int, second.removeprefix("Kept in database 2: ").split())) == [
+        *range(CONFLICTS_KEPT - 1)
+    ]
+    assert rest.startswith("11 kept keys not named.")
