@@ -33,7 +33,7 @@ def show(snapshot: ClusterSnapshot, notes: Sequence[str] = (), *, as_json: bool)
 def _print_cluster(snapshot: ClusterSnapshot) -> None:
     print_status(stdout(), snapshot, label="ok")
     if has_transactions(snapshot):
-        text = f"transactions may span shards ({TRANSACTIONS}); if a node fails, one can run in part"
+        text = f"transactions may span shards ({TRANSACTIONS}); one that does can run in part if a node fails"
         stdout().print(text, soft_wrap=True)
 
 

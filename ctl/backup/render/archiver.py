@@ -20,8 +20,9 @@ def event_line(event: Event, now_ms: int, folder: Path, *, as_json: bool) -> str
 
 def _describe(event: Event, folder: Path) -> tuple[str, str, dict[str, object]]:
     match event:
-        case Following(node, offset):
-            return "following", f"{node} from offset {offset}", {"node": node, "offset": offset}
+        case Following(node, offset, has_slots):
+            reason = "" if has_slots else " as well, in case it gets slots"
+            return "following", f"{node} from offset {offset}{reason}", {"node": node, "offset": offset}
         case Resynced(shard):
             node = shard.source_address
             return "snapshot", f"{count(shard.keys, 'key')} of {node}", {"node": node, "keys": shard.keys}

@@ -124,7 +124,7 @@ class PrimaryFollower:
                 return  # another failover
             self.end = Position(stream, wanted.offset)
             self._recorder.start_stream(self.end, parent)
-            self._on_event(Following(source.name, wanted.offset))
+            self._on_event(Following(source.name, wanted.offset, bool(self._primary.line.slots)))
 
             def acknowledged() -> int:
                 return self.end.offset if self.end and is_shoal(source) else 0

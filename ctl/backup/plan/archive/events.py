@@ -15,6 +15,7 @@ from ctl.backup.plan.series import ScheduleResult
 class Following:
     node: str
     offset: int
+    has_slots: bool
 
 
 @dataclass(frozen=True, slots=True)
