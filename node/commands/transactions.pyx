@@ -246,7 +246,7 @@ compiled(
 compiled(
     server_handler(watch), b"WATCH", "Makes the next transaction abort if any of these keys changes before EXEC.",
     arity=-2, since="2.2.0", flags=FLAGS, keys=[keys(1, RO)], complexity="O(N), N: keys", route=Route.WATCH,
-    traits=Trait.NOT_QUEUED, **GROUP,
+    traits=Trait.NOT_QUEUED | Trait.NO_TOUCH, **GROUP,
 )
 compiled(
     server_handler(unwatch), b"UNWATCH", "Forgets which keys are watched.",

@@ -387,7 +387,7 @@ cdef class Effects:
             set_lru_at(entry, self._uses.made(client.now_ms))
 
     cdef int touch_keys(self, Call call) except -1 nogil:
-        """Records that a command, which has run, used its keys. MOVE and COPY create one in another database."""
+        """Records that a command, which has run, used its keys, also those in another database or behind a compaction rule."""
         cdef const Located* key
         cdef const Change* change
         cdef int number, arg
@@ -398,7 +398,7 @@ cdef class Effects:
             _touch(call, call.db.entry_of(call.argv[arg], call.sizes[arg], key.slot, key.hashed))
         for number in range(call.change_count):
             change = &call.changes[number]
-            if change.db != call.client.db.index:
+            if change.db != call.client.db.index or (change.kind == c"d" and strcmp(change.event, b"ts.add:dest") == 0):
                 _touch(call, _entry_of(self._databases, change))
         return 0
 

@@ -78,10 +78,11 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
     cdef Request request
     cdef list argv
     cdef bytes key
-    cdef int done = 0, index = client.db.index, only_slot = client.db.only_slot, arity = 0
+    cdef int done = 0, index = client.db.index, only_slot = client.db.only_slot, arity = 0, slot
     cdef int64_t change_count = 0
     cdef EngineHandler handler = None
-    name = None
+    name, db = None, client.db
+    lru = db.uses.made(client.now_ms) if db.uses.observed else None
     for argv in requests:
         if argv[0] != name:
             name = argv[0]
@@ -92,12 +93,15 @@ def run_ordinary(list requests not None, dict of_one_key not None, bytearray ser
         if len(argv) != arity if arity > 0 else len(argv) < -arity:
             break
         key = argv[1]
-        if not served[slot_in(only_slot, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))]:
+        slot = slot_in(only_slot, PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+        if not served[slot]:
             break
         request = run_args(handler, client, argv)
         if request.error.size:
             break
         request.forget_reply()
+        if lru is not None:
+            db.set_lru(key, slot, lru)
         done += 1
         change_count += request.change_count
         if request.change_count and request.is_followed:

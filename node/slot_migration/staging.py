@@ -7,6 +7,7 @@ keys.
 
 The source's commands run here like a primary's on a replica: a key expires only when the source says so,
 internal forms of commands are accepted, and neither the limits nor the permissions of a client apply.
+They count as a use of their keys, which would otherwise be the first to be evicted.
 """
 
 from __future__ import annotations
@@ -155,6 +156,9 @@ class Staging:
         if type(reply) is not bytes or reply[:1] == b"-":
             changes.clear()
             raise StagingError(f"{command.name.decode()} returned {reply!r}")
+        if (uses := client.db.uses).observed:
+            for _, _, key, index in changes.log:
+                self.databases[index].set_lru(key, slot, uses.made(client.now_ms))
         if changes.log:
             propagated = changes.rewritten if changes.rewritten is not None else [(client.db.index, argv)]
             for db_index, args in propagated:

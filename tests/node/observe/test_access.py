@@ -119,7 +119,20 @@ def test_use_ends_idleness(client, advance, under, use):
     assert client.call("OBJECT", "IDLETIME", "k") == 0
 
 
-@pytest.mark.parametrize("look", [["EXISTS", "k"], ["TYPE", "k"], ["TTL", "k"], ["OBJECT", "ENCODING", "k"]])
+def test_a_compaction_rule_uses_its_destination(client, advance, under):
+    under("allkeys-lru")
+    for key in ("raw", "hourly"):
+        client.call("TS.CREATE", key)
+    client.call("TS.CREATERULE", "raw", "hourly", "AGGREGATION", "sum", 10)
+    client.call("TS.ADD", "raw", 1, 1)
+    advance(60_000)
+    client.call("TS.ADD", "raw", 11, 1)
+    assert client.call("OBJECT", "IDLETIME", "hourly") == 0
+
+
+@pytest.mark.parametrize(
+    "look", [["EXISTS", "k"], ["TYPE", "k"], ["TTL", "k"], ["OBJECT", "ENCODING", "k"], ["WATCH", "k"]]
+)
 def test_inspecting_a_key_does_not_touch_it(client, advance, under, look):
     under("volatile-lru")
     client.call("SET", "k", "v")
