@@ -8,6 +8,9 @@ only after its own reply. So if either side dies, a key is here, or there, or br
 A connection that breaks before the first reply is replaced once, since the other side may have closed a
 cached one. Keys that the target refuses stay here, and the first refusal becomes the reply.
 
+A key that changes here after it has arrived is sent again. If it is gone, its copy is replaced by an expired
+one, which takes no other permission than RESTORE.
+
 A batch begins with the templates of its hashes (`node.key_migration.hints`).
 
 When a slot leaves a durable shard, a `MoveGuard` sees to it that no copy of a key outlives a failure.
@@ -35,6 +38,7 @@ from node.engine.core.lazyfree import UNLINKED
 from node.engine.hashes.object import Hash
 from node.engine.streams.object import Stream
 from node.formats.rdb.primitives import RdbDialect
+from node.formats.rdb.value import dump_payload
 from node.formats.stream_marks import TEMPLATE
 from node.key_migration.in_flight import KeysInFlight
 from node.key_migration.payloads import dump_slices
@@ -115,7 +119,18 @@ class _Batch(NamedTuple):
 class _Job:
     """A MIGRATE in progress. `keys` are still in flight; `refusal` is the error to reply, if any."""
 
-    __slots__ = ("answered", "db", "dialect", "keys", "order", "refusal", "restless", "sent", "ticket")
+    __slots__ = (
+        "answered",
+        "copied",
+        "db",
+        "dialect",
+        "keys",
+        "order",
+        "refusal",
+        "restless",
+        "sent",
+        "ticket",
+    )
 
     def __init__(self, order: MigrateRequest, db: Database, keys: list[bytes], ticket: Ticket | None) -> None:
         self.order = order
@@ -126,6 +141,7 @@ class _Job:
         self.answered = False  # whether the target has replied about any key
         self.refusal: bytes | None = None
         self.restless: dict[bytes, None] = {}  # changed after they were sent
+        self.copied: set[bytes] = set()  # all that have been restless
         self.sent: set[bytes] = set()  # unless the target has certainly not stored them
 
     @property
@@ -249,6 +265,7 @@ class KeyMigrator:
             if not job.restless:
                 return
             keys, replace = deque(job.restless), True
+            job.copied.update(job.restless)
             job.restless.clear()
         job.refusal = job.refusal or _RESTLESS
 
@@ -298,7 +315,7 @@ class KeyMigrator:
     async def _batch(
         self, job: _Job, keys: deque[bytes], replace: bool, with_hints: bool
     ) -> tuple[_Batch, list[bytes]]:
-        """Takes a batch from `keys`. Returns the keys that still exist and their requests: a few hundred
+        """Takes a batch from `keys`. Returns those that need a request, and the requests: a few hundred
         kilobytes, unless a single value is bigger.
         """
         batch = _Batch([], set())
@@ -316,7 +333,7 @@ class KeyMigrator:
         return batch, _joined(pieces)
 
     async def _request(self, job: _Job, key: bytes, replace: bool, hints: set[bytes] | None) -> list[bytes]:
-        """The RESTORE request for a key, in pieces; empty if the key is gone, or there is no memory.
+        """The RESTORE request for a key, in pieces; empty if there is nothing to send, or no memory.
 
         Adds the key's template to `hints`.
         """
@@ -330,6 +347,8 @@ class KeyMigrator:
                 has_room = len(exempted(value)) < BATCH_BYTES or can_allocate(2 * len(value))
             if not has_room:
                 job.refusal = job.refusal or NO_MEMORY_FOR_COMMAND
+            elif value is None and key in job.copied and not job.order.copy:
+                return [encode_command([self._restore, key, b"1", dump_payload(b""), b"REPLACE", b"ABSTTL"])]
             if value is None or not has_room:
                 return []
             if hints is not None and isinstance(value, Hash) and (names := value.template()):

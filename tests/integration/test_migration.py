@@ -6,6 +6,7 @@ import math
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from redis.cluster import RedisCluster
 
 from connections import cluster_client, owned_slots, redis_client, wait_for_log
 from gossip.slots import key_slot
+from programs import program
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
@@ -247,6 +249,42 @@ def test_clients_notice_nothing(make_cluster: Callable[..., Cluster]) -> None:
     assert int(first.redis.get(f"{{{tag}}}n")) == counts["counter"]
     assert int(first.redis.get(f"{{{tag}}}t1")) == counts["transaction"]
     assert first.redis.lrange(f"{{{tag}}}l", 0, -1) == [str(each) for each in range(counts["types"])]
+
+
+def test_keys_count_as_used_when_they_arrive(make_cluster: Callable[..., Cluster]) -> None:
+    """Otherwise they would seem idle since the target's start, and be the first to be evicted."""
+    cluster = make_cluster(2, 1, {"maxmemory-policy": "allkeys-lru"})
+    source, target = primaries(cluster)
+    keys, replica = fill_with_every_type(source.redis), replica_of(cluster, target)
+    target.redis.set("a", "unused")
+    wait_until(lambda: target.redis.object("IDLETIME", "a") >= 2, "a key has become idle")
+    source.migrate(0, MOVED_SLOTS, target)
+    source.reaches("success")
+    replica.reaches("success")
+    cluster.settle()
+    replica.redis.execute_command("READONLY")
+    for node in (target.redis, replica.redis):
+        assert max(node.object("IDLETIME", key) for key in keys) < node.object("IDLETIME", "a")
+
+
+@pytest.mark.parametrize("server", [None, "redis-server", "valkey-9/valkey-server"])
+def test_a_key_that_a_script_deletes_during_migrate_stays_deleted(
+    new_cluster: Callable[..., Cluster], server: str | None
+) -> None:
+    cluster = new_cluster(1, {"cluster-node-timeout": 60_000}, replicas=0)
+    [source] = cluster.nodes
+    target = cluster.join(cluster.start_node(server=server and program(server)))
+    source.call("MSET", "{c}job", "old", "{c}queue", 1)
+    target.call("CLUSTER", "SETSLOT", key_slot(b"c"), "IMPORTING", source.node_id)
+    source.call("CLUSTER", "SETSLOT", key_slot(b"c"), "MIGRATING", target.node_id)
+    target.call("CLIENT", "PAUSE", 60_000, "WRITE")
+    with ThreadPoolExecutor() as pool, redis.Redis(source.host, source.port, socket_timeout=60) as mover:
+        moved = pool.submit(mover.migrate, target.host, target.port, "{c}job", 0, 60_000)
+        wait_until(lambda: b"blocked_clients:1" in target.call("INFO", "clients"), "the key is on its way")
+        assert source.call("EVAL", "return redis.call('DEL', '{c}job')", 1, "{c}queue") == 1
+        target.call("CLIENT", "UNPAUSE")
+        assert moved.result()
+    assert target.call("DBSIZE") == 0
 
 
 def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callable[..., Cluster]) -> None:
