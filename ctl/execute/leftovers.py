@@ -1,12 +1,12 @@
 """What ctl knows about *leftovers*: the copies that an unanswered MIGRATE may have left on its target.
 
-Clients use a key on the source for as long as it is there, and a migrating slot gains no keys. So once an
-open slot has no key on both sides, it is *clean*: any later duplicate is a leftover that no client has used.
-That holds while the source keeps its replication ID, since a restart or a failover may bring keys back.
+The keys of an unanswered MIGRATE are *in doubt* until another one moves them. The copy of such a key is taken
+for a leftover if its slot is *clean*: it had no key on both sides before the MIGRATE, and the source has kept
+its replication ID, since a restart or a failover may bring keys back. No other copy is, because a script or
+transaction that follows the ASK for one key can write any key of the slot.
 
-The keys of an unanswered MIGRATE are *in doubt* until another one moves them. If such a key leaves the source
-otherwise, a copy on the target may be a deleted value, a client's new one, or one that did move. Nothing
-tells these apart, so the copy stays and is reported.
+If a key in doubt leaves the source otherwise, a copy on the target may be a deleted value, a client's new
+one, or one that did move. Nothing tells these apart, so the copy stays and is reported.
 """
 
 from __future__ import annotations

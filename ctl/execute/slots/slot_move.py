@@ -412,8 +412,9 @@ class KeyMover:
     async def _send_pipeline(
         self, route: MoveRoute, pipeline: Sequence[MigrateBatch], lane: int
     ) -> tuple[list[ReplyError], int]:
+        doubtful = [at for at, batch in enumerate(pipeline) if self._leftovers.in_doubt >= {*batch.slot_keys}]
         replies = await self._exchange(route, pipeline, lane)
-        busy = [at for at, reply in enumerate(replies) if _is_busy(reply)]
+        busy = [at for at in doubtful if _is_busy(replies[at])]
         if busy and (replication_id := await self._replication_id(route.source)):
             clean = [at for at in busy if self._leftovers.clean.get(pipeline[at].slot) == replication_id]
             again = await self._exchange(route, [pipeline[at] for at in clean], lane, "REPLACE")
@@ -437,6 +438,7 @@ class KeyMover:
         """Sends a MIGRATE for each batch, and records which keys are in doubt."""
         replies: list[Reply] = []
         waiting = trio.CancelScope()
+        overdue: set[SlotKey] = set()  # in doubt for no other reason
 
         async def send() -> None:
             commands = [self._migrate(route, batch, *options) for batch in batches]
@@ -448,7 +450,10 @@ class KeyMover:
         async def doubt_if_overdue() -> None:  # a ctl that hangs may be killed before the reply
             with waiting:
                 await trio.sleep(OVERDUE_S)
-                self._leftovers.doubt(key for batch in batches for key in batch.slot_keys)
+                overdue.update(
+                    {key for batch in batches for key in batch.slot_keys} - self._leftovers.in_doubt
+                )
+                self._leftovers.doubt(overdue)
 
         if batches:
             self._check_lock()
@@ -458,6 +463,8 @@ class KeyMover:
         self._leftovers.doubt(key for batch in failed for key in batch.slot_keys)
         if self._leftovers.in_doubt:
             self._leftovers.settle(key for batch, reply in pairs if reply == b"OK" for key in batch.slot_keys)
+            busy = (key for batch, reply in pairs if _is_busy(reply) for key in batch.slot_keys)
+            self._leftovers.settle(overdue.intersection(busy))
         return replies
 
     def _migrate(self, route: MoveRoute, batch: MigrateBatch, *options: str) -> Command:

@@ -111,8 +111,18 @@ def stop_with_a_leftover(ctl: Any, port: int, *, sees_reply: bool) -> None:
 
 def test_resume_replaces_the_leftover_of_an_unanswered_migrate(ctl: Any, create: Create) -> None:
     port = create(2, 0)
+    stop_with_a_leftover(ctl, port, sees_reply=True)
+    send(port + 1, "SET a newer EX 5000")
+    ctl("resume")
+    assert send(port, "GET a") == "newer"
+
+
+def test_a_copy_that_ctl_knows_nothing_of_is_left_to_the_operator(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
     stop_with_a_leftover(ctl, port, sees_reply=False)
     send(port + 1, "SET a newer EX 5000")
+    assert "with different values" in ctl("resume", status=1)
+    ctl("fix", "--keep", "source", "--yes")
     ctl("resume")
     assert send(port, "GET a") == "newer"
 

@@ -114,15 +114,17 @@ async def test_a_different_copy_is_replaced_only_if_it_is_a_known_leftover(three
     keys[second] = b"newer"
     async with Fleet(Credentials()) as fleet:
         leftovers = Leftovers()
-        leftovers.set_clean([slot], "before a restart")
         mover = KeyMover(fleet, nodes, Credentials(), check_lock=unlocked, leftovers=leftovers)
-        with pytest.raises(KeyConflictError, match="with different values") as caught:
-            await mover.move(route, [slot])
-        assert caught.value.key == second
-        # Neither was changed.
-        assert await three.values(route.source, {second: b""}) == {second: b"newer"}
-        info = parse_info((await three.call(route.source, "INFO")).decode())
-        leftovers.set_clean([slot], info["master_replid"])
+        current = parse_info((await three.call(route.source, "INFO")).decode())["master_replid"]
+        for replication_id in (current, "before a restart"):  # at first the key is not in doubt
+            leftovers.set_clean([slot], replication_id)
+            with pytest.raises(KeyConflictError, match="with different values") as caught:
+                await mover.move(route, [slot])
+            assert caught.value.key == second
+            # Neither was changed.
+            assert await three.values(route.source, {second: b""}) == {second: b"newer"}
+            leftovers.doubt([SlotKey(0, slot, second)])
+        leftovers.set_clean([slot], current)
         await mover.move(route, [slot])
     assert await three.values(route.target, keys) == keys
 
@@ -168,22 +170,43 @@ async def test_leftovers_in_a_half_moved_slot_are_replaced_or_reported(three: An
     assert await three.values(target, keys) == keys | {changed: b"new", recreated: b"new", gone: None}
 
 
+async def test_a_write_on_the_target_to_a_key_that_has_not_moved_stops_the_move(three: Any) -> None:
+    """A script that follows the ASK for its declared key can do that."""
+    route, nodes = await ends(three)
+    [key] = await three.put(route.source, SLOTS[0], 1)
+
+    class Written(Fleet):
+        async def pipeline(self, address: Any, commands: Any, **options: Any) -> Any:
+            if commands[0][0] == "MIGRATE":
+                await super().pipeline(route.target, [("ASKING",), ("SET", key, "new", "NX")])
+            return await super().pipeline(address, commands, **options)
+
+    async with Written(Credentials()) as fleet:
+        mover = KeyMover(fleet, nodes, Credentials(), check_lock=unlocked)
+        with pytest.raises(KeyConflictError, match="with different values"):
+            await mover.move(route, SLOTS[:1])
+        await three.call(route.source, "DEL", key)
+        await mover.move(route, SLOTS[:1])
+    assert await three.call(route.target, "GET", key) == b"new"
+
+
 def test_a_key_in_doubt_is_a_batch_of_its_own() -> None:
     keys = [SizedKey(0, 1, name, 0) for name in (b"a", b"b", b"c")]
     assert [batch.keys for batch in slot_move._batches(keys, {SlotKey(0, 1, b"b")})] == [[b"b"], [b"a", b"c"]]
 
 
-async def test_keys_are_in_doubt_while_their_reply_is_overdue(autojump_clock: Any) -> None:
+@pytest.mark.parametrize("reply", [b"OK", ReplyError("ERR Target instance replied with error: BUSYKEY")])
+async def test_keys_are_in_doubt_while_their_reply_is_overdue(autojump_clock: Any, reply: Any) -> None:
     node, leftovers = Address("127.0.0.1", 7000), Leftovers()
 
     class Slow(Fleet):
         async def pipeline(self, address: Any, commands: Any, **options: Any) -> Any:
             await trio.sleep(slot_move.OVERDUE_S + 1)
             assert leftovers.in_doubt == {SlotKey(0, 1, b"\xff")}
-            return [b"OK"]
+            return [reply]
 
     mover = KeyMover(Slow(Credentials()), [], Credentials(), check_lock=unlocked, leftovers=leftovers)
-    await mover._send(MoveRoute("a", node, "b", node, node), [MigrateBatch(0, 1, [b"\xff"])])
+    await mover._exchange(MoveRoute("a", node, "b", node, node), [MigrateBatch(0, 1, [b"\xff"])], 0)
     assert not leftovers.in_doubt
 
 
