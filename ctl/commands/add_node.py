@@ -9,15 +9,16 @@ import click
 
 from ctl.commands.addresses import address, node_name, zone_name
 from ctl.commands.change import ChangeOptions, build, change_options, make_change
-from ctl.commands.common import Verb, maxmemory_option
+from ctl.commands.common import ClusterTarget, Verb, maxmemory_option, run
 from ctl.errors import UsageError
 from ctl.execute.create import resolve
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import view_of
+from ctl.execute.gather import gather, view_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.membership import next_port
 from ctl.plan.add_remove import check_role, place_node, plan_add, zones_of
 from ctl.plan.change import Change
+from ctl.plan.clusters import clusters_in
 from ctl.plan.copy_users import plan_user_copy
 from ctl.plan.create import require_empty
 from ctl.plan.engines import check_compatible
@@ -64,6 +65,8 @@ def command(
     opts = ChangeOptions.of(options)
     if where is None and opts.where.local is None:
         raise UsageError("no node address given", "ctl can only start nodes of a local cluster.")
+    if where is not None:
+        opts = replace(opts, where=run(lambda: _without_outsiders(opts.where)))
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         view = None
@@ -74,6 +77,13 @@ def command(
             [at] = await resolve([where])
             view = await view_of(fleet, at)
             if (member := snapshot.member(view.myself.node_id)) is not None:
+                if len(snapshot.views) > 1 and not any(
+                    member.node_id in other.by_id for other in snapshot.views if other is not member.view
+                ):
+                    raise PlanError(
+                        f"{at} is one of the cluster's addresses, but no other node knows it",
+                        "Leave it out of --addr or SHOAL_ADDR until it has joined.",
+                    )
                 check_role(snapshot, member, replica_of, replica=replica)
                 if witness and member not in snapshot.witnesses:
                     raise PlanError(
@@ -108,6 +118,16 @@ def command(
         return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *equipment.risks)
 
     make_change(opts, plan)
+
+
+async def _without_outsiders(cluster: ClusterTarget) -> ClusterTarget:
+    """Drops the seeds that have not joined, such as new nodes at the addresses of lost ones."""
+    async with cluster.fleet() as fleet:
+        found = await gather(fleet, cluster.seeds)
+    clusters = clusters_in(found)
+    if len(clusters) != 1 or len(clusters[0].views) == len(found.views):
+        return cluster
+    return replace(cluster, seeds=tuple(view.address for view in clusters[0].views))
 
 
 def _zones(snapshot: ClusterSnapshot, given: str | None, *, witness: bool) -> list[str]:

@@ -13,6 +13,7 @@ import pytest
 
 from ctl.execute import runner, steps
 from ctl.plan.steps import Plan
+from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until
 
 MEET = 2
@@ -71,6 +72,16 @@ async def run_timing_the_last_stage(plan: Plan, *args: Any, timeout_s: float) ->
     """The earlier stages must not use up the timeout."""
     await runner.run(replace(plan, stages=plan.stages[:-1]), *args, timeout_s=TIMEOUT_S)
     await runner.run(replace(plan, stages=plan.stages[-1:]), *args, timeout_s=timeout_s)
+
+
+def test_a_new_node_among_the_seeds_is_added(ctl: Any) -> None:
+    with Cluster(shards=1, replicas=0) as cluster:
+        first, *others = cluster.nodes[0], cluster.start_node(), cluster.start_node()
+        new = ",".join(node.address for node in others)
+        assert "no other node knows it" in ctl("add-node", others[0].address, "--addr", new, status=1)
+        for count, node in enumerate(others, 2):
+            ctl("add-node", node.address, "--replica", "--addr", f"{new},{first.address}", "--yes")
+            assert len(first.call("CLUSTER", "NODES").splitlines()) == count
 
 
 def test_members_must_hear_a_joining_node_on_the_bus(
