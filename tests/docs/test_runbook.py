@@ -71,7 +71,9 @@ def test_a_recipe_that_can_lose_writes_says_so_first() -> None:
 def shell(run_typed: Run, tmp_path: Path) -> Run:
     def run(script: str, cluster: Cluster, **variables: str) -> str:
         script = f"{OPERATOR}{script}\ntrue"
-        return run_typed(script, tmp_path, SHOAL_ADDR=cluster.url, XDG_STATE_HOME=str(tmp_path), **variables)
+        return run_typed(
+            script, tmp_path, XDG_STATE_HOME=str(tmp_path), **{"SHOAL_ADDR": cluster.url} | variables
+        )
 
     return run
 
@@ -218,7 +220,7 @@ def test_a_merged_queue_has_all_jobs_in_order(
             archiver.moment()
         queues.pipeline().lpush("left", *jobs[2:]).rpush(odd, *jobs[2:]).rpush("retyped", "new").execute()
         queues.expire(odd, 3600)
-        given = {"ARCHIVE": str(archiver.folder), "DB": "1"}
+        given = {"ARCHIVE": str(archiver.folder), "DB": "1", "TEMP": "old jobs"}
         recipe(cluster, **given, SPARE="14", KEY="left", PUSH="LPUSH")
         recipe(cluster, **given, SPARE="15", KEY=odd, PUSH="RPUSH")
         attempt = f"{{ {RECIPES['Merging a queue', 0]} }} || echo stopped"
@@ -292,6 +294,21 @@ def test_three_nodes_still_fail_over_after_a_replacement(three: Cluster, recipe:
     assert_serves(three, b"replaced")
 
 
+@runs("A lost machine")
+def test_a_replacement_may_have_the_address_of_a_seed(three: Cluster, recipe: Run) -> None:
+    lost = three.primary_of("a")
+    lost_id, seeds = lost.node_id, ",".join(node.address for node in three.nodes)
+    lost.kill()
+    assert_serves(three, b"kept")
+    for name in ("nodes.conf", "dump.rdb"):
+        (lost.directory / name).unlink(missing_ok=True)
+    lost.restart()
+    recipe(three, SHOAL_ADDR=seeds, SHOAL_PASSWORD=PASSWORD, OLD_ID=lost_id, NEW=lost.address)
+    write_everywhere(three, "replaced")
+    three.primary_of("a").kill()
+    assert_serves(three, b"replaced")
+
+
 @runs("ShoalNodeDown")
 def test_the_autopilot_is_paused(cluster: Cluster, recipe: Run, shell: Run) -> None:
     recipe(cluster)
@@ -358,15 +375,17 @@ def lock_out_replica(cluster: Cluster) -> Any:
 @runs("ShoalReplicaNotLinked", 0, 0, 0)
 def test_a_replica_gets_the_new_password(three: Cluster, recipe: Run) -> None:
     replica = lock_out_replica(three)
-    recipe(three, NODE=replica.address, REPL_PASSWORD=PASSWORD)
+    recipe(three, REPL_USER="default", REPL_PASSWORD=PASSWORD)
     wait_until(lambda: info(replica, "master_link_status") == "up", "the link is up")
 
     for node in three.nodes:
         node.call("ACL", "SETUSER", "repl", "on", ">own", ">next", "+psync", "+replconf", "+ping")
         node.call("CONFIG", "SET", "masteruser", "repl", "masterauth", "own")
+    replica.call("CONFIG", "SET", "masteruser", "")
     for given, kept in ((PASSWORD, b"own"), ("next", b"next")):
-        recipe(three, NODE=replica.address, REPL_PASSWORD=given)
+        recipe(three, REPL_USER="repl", REPL_PASSWORD=given)
         assert {node.call("CONFIG", "GET", "masterauth")[1] for node in three.nodes} == {kept}
+    assert {node.call("CONFIG", "GET", "masteruser")[1] for node in three.nodes} == {b"repl"}
 
 
 @runs("ShoalFullSynchronisations")
