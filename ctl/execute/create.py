@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 import socket
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -174,6 +175,8 @@ def require_unused_directory(directory: Path) -> None:
 def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Credentials:
     """ctl's login on new nodes: `given`, or else their `requirepass`. Raises UsageError if it cannot work."""
     values = dict(directives)
+    if re.search("[\ud800-\udfff]", given.password or values.get("requirepass", "")):  # undecodable bytes
+        raise UsageError("the password is not valid UTF-8")
     required = unquoted(values.get("requirepass", ""))
     if not given.password and required:
         return replace(given, password=required)

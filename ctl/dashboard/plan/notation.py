@@ -20,6 +20,7 @@ VALUE_BYTES = 64 * 1024
 
 _ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.?))", re.DOTALL)
 _WILDCARD = re.compile(rb"[*?\[]")
+_NEVER_ESCAPED = re.compile(rb"[\w$\x80-\xff]?")
 _GLOB_SPECIAL = re.compile(rb"[*?\[\]\\]")
 
 
@@ -102,7 +103,7 @@ def parse_search(text: str) -> Search:
     `App\*` is both the name `App*` and a pattern for the names that start with `App\`.
     """
     typed = utf8(text)
-    is_plain = any(not byte and (char.isalnum() or not char) for byte, char in _ESCAPE.findall(typed))
+    is_plain = any(not byte and _NEVER_ESCAPED.fullmatch(char) for byte, char in _ESCAPE.findall(typed))
     plain = typed.replace(b"\\", b"\\\\")
     pattern = plain if is_plain else parse_pattern(text)
     names = [typed] if b"[" in typed or b"\\" in typed else []  # otherwise the pattern matches it

@@ -180,6 +180,7 @@ def test_create_sets_the_password(ctl: Any, free_run: Callable[[int], int], serv
     ("options", "error"),
     [
         ("--password=", "--password is empty"),
+        pytest.param("--password \udcff", "not valid UTF-8", id="undecodable"),
         ("--password one --node-option requirepass=two", "requirepass differs from --password"),
         ("--password one --node-option requirepass=", "requirepass differs from --password"),
         ("--password one --user admin", "user"),

@@ -163,7 +163,7 @@ def test_keys_are_found_by_pattern_and_type(page: Page) -> None:
 
 def test_a_search_is_read_as_a_name_too(ours: Page) -> None:
     model = rb"App\Models\User"
-    for name in (b"user[1]", b"user1", b"list[", b"dir\\", rb"C:\x64", b"App*", model):
+    for name in (b"user[1]", b"user1", b"list[", b"dir\\", rb"C:\x64", b"App*", model, rb"Lib\_Base"):
         ours.cluster.primary_of(name).call("SET", name, 1)
         ours.call("HSET k", name, 1)
         ours.call("SADD {k}set", name)
@@ -172,6 +172,7 @@ def test_a_search_is_read_as_a_name_too(ours: Page) -> None:
         r"user\[1\]": [b"user[1]"],
         "list[": [b"list["],
         r"App\*": [b"App*", model],
+        r"Lib\_*": [rb"Lib\_Base"],
         "dir\\": [b"dir\\"],
         r"C:\x64": [rb"C:\x64"],
         **{each: [model] for each in (model.decode(), escape(model), r"App\Models\*", r"*\User")},
