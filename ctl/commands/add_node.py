@@ -8,17 +8,16 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import address, node_name, zone_name
-from ctl.commands.change import ChangeOptions, build, change_options, make_change
-from ctl.commands.common import ClusterTarget, Verb, maxmemory_option, run
+from ctl.commands.change import ChangeOptions, build, change_options, make_change, without_outsiders
+from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.execute.create import resolve
 from ctl.execute.fleet import Fleet
-from ctl.execute.gather import gather, view_of
+from ctl.execute.gather import view_of
 from ctl.execute.inspection import inspection_of
 from ctl.execute.local.membership import next_port
 from ctl.plan.add_remove import check_role, place_node, plan_add, zones_of
 from ctl.plan.change import Change
-from ctl.plan.clusters import clusters_in
 from ctl.plan.copy_users import plan_user_copy
 from ctl.plan.create import require_empty
 from ctl.plan.engines import check_compatible
@@ -27,7 +26,7 @@ from ctl.plan.placement import Location
 from ctl.plan.steps import NoAnswerError, PlanError
 from ctl.plan.unsharded import require_agreement
 from ctl.plan.voters import WITNESS_ZONE, with_witness
-from ctl.snapshot import Address, ClusterSnapshot, Member
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 
 @click.command("add-node", cls=Verb, example="ctl cluster add-node 10.0.0.7:6379 --replica")
@@ -66,7 +65,7 @@ def command(
     if where is None and opts.where.local is None:
         raise UsageError("no node address given", "ctl can only start nodes of a local cluster.")
     if where is not None:
-        opts = replace(opts, where=run(lambda: _without_outsiders(opts.where)))
+        opts = without_outsiders(opts)
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         view = None
@@ -77,13 +76,7 @@ def command(
             [at] = await resolve([where])
             view = await view_of(fleet, at)
             if (member := snapshot.member(view.myself.node_id)) is not None:
-                if len(snapshot.views) > 1 and not any(
-                    member.node_id in other.by_id for other in snapshot.views if other is not member.view
-                ):
-                    raise PlanError(
-                        f"{at} is one of the cluster's addresses, but no other node knows it",
-                        "Leave it out of --addr or SHOAL_ADDR until it has joined.",
-                    )
+                _require_joined(snapshot, view)
                 check_role(snapshot, member, replica_of, replica=replica)
                 if witness and member not in snapshot.witnesses:
                     raise PlanError(
@@ -120,14 +113,14 @@ def command(
     make_change(opts, plan)
 
 
-async def _without_outsiders(cluster: ClusterTarget) -> ClusterTarget:
-    """Drops the seeds that have not joined, such as new nodes at the addresses of lost ones."""
-    async with cluster.fleet() as fleet:
-        found = await gather(fleet, cluster.seeds)
-    clusters = clusters_in(found)
-    if len(clusters) != 1 or len(clusters[0].views) == len(found.views):
-        return cluster
-    return replace(cluster, seeds=tuple(view.address for view in clusters[0].views))
+def _require_joined(snapshot: ClusterSnapshot, node: NodeView) -> None:
+    """Raises PlanError if the node counts as a member only because it is a seed."""
+    others = [view for view in snapshot.views if view.myself.node_id != node.myself.node_id]
+    if not (any(node.myself.node_id in view.by_id for view in others) if others else node.owners()):
+        raise PlanError(
+            f"{node.address} is one of the cluster's addresses, but no other node knows it",
+            "Name a running member of the cluster in --addr or SHOAL_ADDR.",
+        )
 
 
 def _zones(snapshot: ClusterSnapshot, given: str | None, *, witness: bool) -> list[str]:

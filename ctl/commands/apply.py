@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.change import ChangeOptions, ask_and_run, run_options
+from ctl.commands.change import ChangeOptions, ask_and_run, run_options, without_outsiders
 from ctl.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
 from ctl.plan.change import Change
@@ -24,7 +24,8 @@ def command(plan: Path, **options: Any) -> None:
     The plan is refused, and nothing changed, if it was made for another cluster, if members, roles or slots
     have changed since, or if the file is damaged or of another version.
     """
-    ask_and_run(read_plan(plan), ChangeOptions.of(options))
+    change, opts = read_plan(plan), ChangeOptions.of(options)
+    ask_and_run(change, without_outsiders(opts) if change.verb == "add-node" else opts)
 
 
 def read_plan(path: Path) -> Change:

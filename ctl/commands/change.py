@@ -41,6 +41,7 @@ from ctl.execute.slots.targets import require_clear_targets
 from ctl.plan.capacity import may_evict, policy_risks, require_no_shortages
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
+from ctl.plan.clusters import clusters_in
 from ctl.plan.durable import require_writable_targets, write_risks
 from ctl.plan.moves import risks_of
 from ctl.plan.progress import ChangeEvent, MoveProgress, OnChangeEvent
@@ -163,6 +164,15 @@ def run_options(function: Decorated) -> Decorated:
         help="Move keys with MIGRATE even if the nodes support atomic slot migration.",
     )
     return timeout(by_migrate(html_option(target_options(yes_option(json_option(function))))))
+
+
+def without_outsiders(opts: ChangeOptions) -> ChangeOptions:
+    """Drops the seeds that have not joined, such as new nodes at the addresses of lost ones."""
+    found = run(opts.location.look)
+    clusters = clusters_in(found)
+    if len(clusters) != 1 or len(clusters[0].views) == len(found.views):
+        return opts
+    return replace(opts, where=replace(opts.where, seeds=tuple(view.address for view in clusters[0].views)))
 
 
 def make_change(opts: ChangeOptions, planner: Planner) -> None:

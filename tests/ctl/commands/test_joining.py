@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -74,14 +75,17 @@ async def run_timing_the_last_stage(plan: Plan, *args: Any, timeout_s: float) ->
     await runner.run(replace(plan, stages=plan.stages[-1:]), *args, timeout_s=timeout_s)
 
 
-def test_a_new_node_among_the_seeds_is_added(ctl: Any) -> None:
+def test_a_new_node_among_the_seeds_is_added(ctl: Any, tmp_path: Path) -> None:
     with Cluster(shards=1, replicas=0) as cluster:
         first, *others = cluster.nodes[0], cluster.start_node(), cluster.start_node()
         new = ",".join(node.address for node in others)
-        assert "no other node knows it" in ctl("add-node", others[0].address, "--addr", new, status=1)
-        for count, node in enumerate(others, 2):
-            ctl("add-node", node.address, "--replica", "--addr", f"{new},{first.address}", "--yes")
-            assert len(first.call("CLUSTER", "NODES").splitlines()) == count
+        for seeds in (new, others[0].address):
+            assert "no other node knows it" in ctl("add-node", others[0].address, "--addr", seeds, status=1)
+        where, plan = ("--addr", f"{new},{first.address}"), str(tmp_path / "plan.json")
+        ctl("add-node", others[0].address, "--replica", *where, "--yes")
+        ctl("add-node", others[1].address, "--replica", *where, "--out", plan)
+        ctl("apply", plan, *where, "--yes")
+        assert len(first.call("CLUSTER", "REPLICAS", first.node_id)) == 2
 
 
 def test_members_must_hear_a_joining_node_on_the_bus(
