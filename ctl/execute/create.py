@@ -174,9 +174,11 @@ def require_unused_directory(directory: Path) -> None:
 
 def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Credentials:
     """ctl's login on new nodes: `given`, or else their `requirepass`. Raises UsageError if it cannot work."""
-    values = dict(directives)
-    if re.search("[\ud800-\udfff]", given.password or values.get("requirepass", "")):  # undecodable bytes
-        raise UsageError("the password is not valid UTF-8")
+    pairs = [*directives]
+    for name, value in [("the password", given.password or ""), *pairs]:
+        if re.search("[\ud800-\udfff]", name + value):  # undecodable bytes
+            raise UsageError(f"{name} is not valid UTF-8")
+    values = dict(pairs)
     required = unquoted(values.get("requirepass", ""))
     if not given.password and required:
         return replace(given, password=required)

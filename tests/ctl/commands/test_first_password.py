@@ -181,6 +181,7 @@ def test_create_sets_the_password(ctl: Any, free_run: Callable[[int], int], serv
     [
         ("--password=", "--password is empty"),
         pytest.param("--password \udcff", "not valid UTF-8", id="undecodable"),
+        pytest.param("--node-option masterauth=\udcff", "masterauth is not valid UTF-8", id="directive"),
         ("--password one --node-option requirepass=two", "requirepass differs from --password"),
         ("--password one --node-option requirepass=", "requirepass differs from --password"),
         ("--password one --user admin", "user"),
