@@ -28,7 +28,9 @@ RECIPES = {
     for heading, text in SECTIONS.items()
     for number, block in enumerate(BLOCK.findall(text))
 }
-LOSES_WRITES = re.compile(r"--(force|takeover|forget|cover-uncovered|replace|keep|at)\b|truncate|\$BACKUP")
+LOSES_WRITES = re.compile(
+    r"--(force|takeover|forget|cover-uncovered|replace|keep)\b|(?<!--before-flush )--at\b|truncate|\$BACKUP"
+)
 # The operator agrees to every question, and goes on when `check` finds problems.
 OPERATOR = """
 exec < <(yes)
@@ -157,7 +159,7 @@ def test_the_first_steps_find_and_close_an_open_slot(cluster: Cluster, recipe: R
     assert b"[" not in source.call("CLUSTER", "NODES")
 
 
-@runs("A mistaken FLUSHALL", 0, 2, 1)
+@runs("A mistaken FLUSHALL", 0, 1, 3)
 def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
     cluster: Cluster, client: Any, recipe: Run, tmp_path: Path
 ) -> None:
@@ -166,25 +168,46 @@ def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
     expires_ms = client.pexpiretime("untouched")
     with Archiver(tmp_path / "b", "--addr", cluster.nodes[0].address) as archiver, writing(client) as keys:
         wait_until(lambda: len(keys) > 100, "keys are being written")
-        earlier = archiver.moment()
+        archiver.moment()
         client.pipeline(transaction=False).set("last", "old").flushall().set("rewritten", "new").execute()
         assert not client.exists("untouched", "last", *keys[:100])
         client.delete("deleted")
         client.incr("counter")
         archiver.moment()
-        assert "FLUSHALL" in recipe(cluster, ARCHIVE=str(archiver.folder))
+        with redis.Redis.from_url(cluster.proxy_url, db=1) as other:
+            other.flushdb()  # a later flush must not be mistaken for it
+        archiver.moment()
+        given = {"ARCHIVE": str(archiver.folder)}
+        [given["TIME"]] = re.findall(r"(\S+Z) +FLUSHALL", recipe(cluster, **given))
+        assert "Kept in database 0: counter rewritten" in recipe(cluster, **given)
     assert client.mget(keys) == keys
     expected = {"untouched": "old", "last": "old", "rewritten": "new", "deleted": "old", "counter": "1"}
     assert {key: client.get(key) for key in expected} == expected
     assert client.pexpiretime("untouched") == expires_ms
     assert client.dbsize() == len(keys) + len(expected)
 
-    recipe(cluster, ARCHIVE=str(archiver.folder), PATTERN="count*")
+    recipe(cluster, **given, PATTERN="count*")
     assert client.mget("counter", "rewritten") == ["100", "new"]
 
-    client.delete("untouched", "last")
-    recipe(cluster, ARCHIVE=str(archiver.folder), TIME=as_argument(earlier))
-    assert client.mget("untouched", "last", "rewritten") == ["old", None, "new"]
+
+@runs("A mistaken FLUSHALL", 0, 2)
+def test_a_flush_in_a_gap_is_undone_up_to_its_start(recipe: Run, tmp_path: Path) -> None:
+    with Cluster(shards=1, replicas=0, config={"repl-backlog-size": "16kb"}) as cluster:
+        [node] = cluster.nodes
+        node.call("MSET", "{a}untouched", "old", "{a}rewritten", "old")
+        with Archiver(tmp_path / "b", "--addr", node.address) as archiver:
+            archiver.kill()
+            node.call("FLUSHALL")
+            node.call("SET", "{a}rewritten", "new")
+            for _ in range(10):  # the backlog loses the flush
+                node.call("SET", "large", "x" * 1_000_000)
+            archiver.start()
+            archiver.moment()
+        listed = recipe(cluster, ARCHIVE=str(archiver.folder))
+        assert not re.search(r"Z +FLUSHALL", listed)
+        [start] = re.findall(r"(\S+Z) +\(gap until", listed)
+        assert '"key": "{a}rewritten"' in recipe(cluster, ARCHIVE=str(archiver.folder), TIME=start)
+        assert node.call("MGET", "{a}untouched", "{a}rewritten") == [b"old", b"new"]
 
 
 @runs("Merging kept keys")
@@ -193,11 +216,14 @@ def test_the_old_values_of_kept_keys_are_restored_beside_the_new(
 ) -> None:
     client.pipeline().hset("shop:ada", "old", 1).set("shop:orders", 100).set("other", 1).execute()
     with Archiver(tmp_path / "b", "--addr", cluster.nodes[0].address) as archiver:
-        archiver.moment()
-        client.flushall()
-        archiver.moment()
+        before = as_argument(archiver.moment())
+        for _ in range(2):
+            client.flushall()
+            client.set("shop:orders", 7)
+            archiver.moment()
+    client.delete("shop:orders")
     client.pipeline().hset("shop:ada", "new", 2).incr("shop:orders").execute()
-    recipe(cluster, ARCHIVE=str(archiver.folder), DB="0", SPARE="15", PATTERN="shop:*")
+    recipe(cluster, ARCHIVE=str(archiver.folder), TIME=before, DB="0", SPARE="15", PATTERN="shop:*")
     assert (client.hgetall("shop:ada"), client.get("shop:orders")) == ({"new": "2"}, "1")
     with redis.Redis.from_url(cluster.proxy_url, db=15, decode_responses=True) as spare:
         assert (spare.hgetall("shop:ada"), spare.get("shop:orders"), spare.dbsize()) == (
@@ -215,12 +241,12 @@ def test_a_merged_queue_has_all_jobs_in_order(
     with redis.Redis.from_url(cluster.proxy_url, db=1) as queues:
         queues.pipeline().lpush("left", *jobs[:2]).rpush(odd, *jobs[:2]).set("retyped", 1).execute()
         with Archiver(tmp_path / "b", "--addr", cluster.nodes[0].address) as archiver:
-            archiver.moment()
+            before = as_argument(archiver.moment())
             queues.flushall()
             archiver.moment()
         queues.pipeline().lpush("left", *jobs[2:]).rpush(odd, *jobs[2:]).rpush("retyped", "new").execute()
         queues.expire(odd, 3600)
-        given = {"ARCHIVE": str(archiver.folder), "DB": "1", "TEMP": "old jobs"}
+        given = {"ARCHIVE": str(archiver.folder), "TIME": before, "DB": "1", "TEMP": "old jobs"}
         recipe(cluster, **given, SPARE="14", KEY="left", PUSH="LPUSH")
         recipe(cluster, **given, SPARE="15", KEY=odd, PUSH="RPUSH")
         attempt = f"{{ {RECIPES['Merging a queue', 0]} }} || echo stopped"
@@ -372,7 +398,7 @@ def lock_out_replica(cluster: Cluster) -> Any:
     return replica
 
 
-@runs("ShoalReplicaNotLinked", 0, 0, 0)
+@runs("ShoalReplicaNotLinked", 0, 0, 0, 0)
 def test_a_replica_gets_the_new_password(three: Cluster, recipe: Run) -> None:
     replica = lock_out_replica(three)
     recipe(three, REPL_USER="default", REPL_PASSWORD=PASSWORD)
@@ -380,10 +406,11 @@ def test_a_replica_gets_the_new_password(three: Cluster, recipe: Run) -> None:
 
     for node in three.nodes:
         node.call("ACL", "SETUSER", "repl", "on", ">own", ">next", "+psync", "+replconf", "+ping")
+        node.call("ACL", "SETUSER", "app", "on", ">app", "+@all", "-psync")
         node.call("CONFIG", "SET", "masteruser", "repl", "masterauth", "own")
     replica.call("CONFIG", "SET", "masteruser", "")
-    for given, kept in ((PASSWORD, b"own"), ("next", b"next")):
-        recipe(three, REPL_USER="repl", REPL_PASSWORD=given)
+    for user, given, kept in (("repl", PASSWORD, b"own"), ("app", "app", b"own"), ("repl", "next", b"next")):
+        recipe(three, REPL_USER=user, REPL_PASSWORD=given)
         assert {node.call("CONFIG", "GET", "masterauth")[1] for node in three.nodes} == {kept}
     assert {node.call("CONFIG", "GET", "masteruser")[1] for node in three.nodes} == {b"repl"}
 
@@ -421,9 +448,9 @@ def test_a_new_node_relieves_full_ones(cluster: Cluster, client: Any, recipe: Ru
     for node in full:
         used_bytes = int(info(node, "used_memory")) - int(info(node, "mem_not_counted_for_evict"))
         node.call("CONFIG", "SET", "maxmemory", int(used_bytes / 0.92))
-    new = cluster.start_node()
-    recipe(cluster, NEW=new.address)
-    assert new.call("DBSIZE") > 100
+    new, replica = cluster.start_node(), cluster.start_node()
+    recipe(cluster, NEW=new.address, NEW_REPLICA=replica.address)
+    wait_until(lambda: new.call("DBSIZE") == replica.call("DBSIZE") > 100, "the new shard has two copies")
     wait_until(lambda: all(int(info(n, "used_memory")) < 0.9 * int(info(n, "maxmemory")) for n in full))
     assert client.exists(*(f"key:{n}" for n in range(1000))) == 1000
 

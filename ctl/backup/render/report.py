@@ -252,8 +252,8 @@ def written_again(outcome: RestoreResult) -> list[str]:
     return [
         *notes,
         "A counter or collection that clients have written since the flush lacks its earlier content. To "
-        "merge it yourself, restore that into a spare database: --match KEY --db N:SPARE. Restoring with "
-        "--replace would discard the newer writes. Do not merge keys that an earlier restore has written.",
+        "merge it yourself, repeat this restore into a spare database: --match KEY --db N:SPARE. With "
+        "--replace, the newer writes would be lost. Do not merge keys that an earlier restore has written.",
     ]
 
 
