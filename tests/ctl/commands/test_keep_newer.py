@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redis import Redis
+from redis import Redis, ResponseError
 
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
@@ -53,6 +53,15 @@ def test_the_copy_used_last_survives_a_saved_plan(
     assert max(copy["idle_s"] or 0 for copy in found["copies"]) >= DAY_S - 1
     ctl("apply", plan, "--yes")
     assert send(port if is_open else port + 1, "GET a") == last
+
+
+def test_a_refused_migrate_makes_neither_copy_the_newer(ctl: Any, create: Create) -> None:
+    port = create(2, 0, LRU)
+    two_values(port, DAY_S, 2 * DAY_S)
+    with Redis(port=port + 1) as source, pytest.raises(ResponseError, match="BUSYKEY"):
+        source.migrate("127.0.0.1", port, "a", 0, 60_000)
+    ctl(*FIX, status=1)
+    assert (send(port, "ASKING", "GET a"), send(port + 1, "GET a")) == ("other", "owner")
 
 
 def test_idle_times_count_under_the_default_policy_only_if_they_are_tracked(ctl: Any, create: Create) -> None:
