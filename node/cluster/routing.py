@@ -232,6 +232,12 @@ class Router:
         here = self._count_keys(client, command, keys, client.now_ms if self._core.record is None else 0)
         named = list(zip(key_databases(client, command, len(keys)), keys, strict=True))
         sent = [(db, key) for db, key in named if slot in self.in_doubt or (db.index, key) in self.in_flight]
+        if (
+            client.in_unit
+            and command.flags & Flag.WRITE
+            and any((db.index, key) in self.in_flight for db, key in named)
+        ):
+            return TRYAGAIN  # the script has not declared it, and so has not waited; its copy would stay
         if here == len(keys):
             # The copy of an expired key may outlive it, and a watch on one would not see it leave.
             due = named if command.name == b"WATCH" else sent

@@ -6,10 +6,8 @@ batches of keys are pipelined: the next batch is sent while the replies to the l
 only after its own reply. So if either side dies, a key is here, or there, or briefly on both, but never lost.
 
 A connection that breaks before the first reply is replaced once, since the other side may have closed a
-cached one. Keys that the target refuses stay here, and the first refusal becomes the reply.
-
-A key that changes here after it has arrived is sent again. If it is gone, its copy is replaced by an expired
-one, which takes no other permission than RESTORE.
+cached one. If the target then has a key already, that may be the first copy, so the reply is IOERR.
+Keys that the target refuses stay here, and the first refusal becomes the reply.
 
 A batch begins with the templates of its hashes (`node.key_migration.hints`).
 
@@ -38,7 +36,6 @@ from node.engine.core.lazyfree import UNLINKED
 from node.engine.hashes.object import Hash
 from node.engine.streams.object import Stream
 from node.formats.rdb.primitives import RdbDialect
-from node.formats.rdb.value import dump_payload
 from node.formats.stream_marks import TEMPLATE
 from node.key_migration.in_flight import KeysInFlight
 from node.key_migration.payloads import dump_slices
@@ -81,16 +78,20 @@ class MigrateRequest(NamedTuple):
 
 
 class Ticket(NamedTuple):
-    """Lets the leader of `epoch` send the keys of `slot`, on a connection called `name`."""
+    """Lets the leader of `epoch` send the keys of `slot`, on a connection called `name`.
+
+    `hello` is the name of that command, which `rename-command` may have changed.
+    """
 
     slot: int
     epoch: int
     name: bytes
+    hello: bytes
 
 
 def naming(ticket: Ticket) -> list[bytes]:
     """The request that names a connection. Unlike CLIENT SETNAME, it needs no permission."""
-    return [b"HELLO", b"2", b"SETNAME", ticket.name]
+    return [ticket.hello, b"2", b"SETNAME", ticket.name]
 
 
 class MoveGuard(Protocol):
@@ -119,18 +120,7 @@ class _Batch(NamedTuple):
 class _Job:
     """A MIGRATE in progress. `keys` are still in flight; `refusal` is the error to reply, if any."""
 
-    __slots__ = (
-        "answered",
-        "copied",
-        "db",
-        "dialect",
-        "keys",
-        "order",
-        "refusal",
-        "restless",
-        "sent",
-        "ticket",
-    )
+    __slots__ = ("answered", "db", "dialect", "keys", "order", "refusal", "restless", "sent", "ticket")
 
     def __init__(self, order: MigrateRequest, db: Database, keys: list[bytes], ticket: Ticket | None) -> None:
         self.order = order
@@ -141,7 +131,6 @@ class _Job:
         self.answered = False  # whether the target has replied about any key
         self.refusal: bytes | None = None
         self.restless: dict[bytes, None] = {}  # changed after they were sent
-        self.copied: set[bytes] = set()  # all that have been restless
         self.sent: set[bytes] = set()  # unless the target has certainly not stored them
 
     @property
@@ -219,7 +208,7 @@ class KeyMigrator:
     async def _attempts(self, job: _Job) -> bytes:
         """Sends all keys; returns the reply to the client."""
         order = job.order
-        may_retry = True
+        may_retry, may_have_copies = True, False
         while True:
             try:
                 target = await self.targets.take((order.host, order.port), job.timeout_s)
@@ -228,12 +217,14 @@ class KeyMigrator:
             try:
                 await self._send_all(job, target)
                 self.targets.give_back(target)
+                if may_have_copies and b"BUSYKEY" in (job.refusal or b""):
+                    return error(_CANNOT_READ)
                 return OK if job.refusal is None else error(job.refusal)
             except WriteFailed as failed:
                 await self.targets.drop(target)
                 has_begun = job.answered or job.refusal is not None or (job.ticket and job.sent)
                 if may_retry and not failed.timed_out and not has_begun:
-                    may_retry = False
+                    may_retry, may_have_copies = False, bool(job.sent)
                     continue
                 text = _CANNOT_READ if isinstance(failed, ReadFailed) else _CANNOT_WRITE
                 return error(job.refusal or text)
@@ -264,8 +255,10 @@ class KeyMigrator:
                 await self._answers(job, target, unanswered.popleft(), attempt > 0)
             if not job.restless:
                 return
+            if self._is_replica():  # the new primary may have moved the keys, and clients changed them
+                job.refusal = job.refusal or _NOT_OURS
+                return
             keys, replace = deque(job.restless), True
-            job.copied.update(job.restless)
             job.restless.clear()
         job.refusal = job.refusal or _RESTLESS
 
@@ -315,7 +308,7 @@ class KeyMigrator:
     async def _batch(
         self, job: _Job, keys: deque[bytes], replace: bool, with_hints: bool
     ) -> tuple[_Batch, list[bytes]]:
-        """Takes a batch from `keys`. Returns those that need a request, and the requests: a few hundred
+        """Takes a batch from `keys`. Returns the keys that still exist and their requests: a few hundred
         kilobytes, unless a single value is bigger.
         """
         batch = _Batch([], set())
@@ -333,7 +326,7 @@ class KeyMigrator:
         return batch, _joined(pieces)
 
     async def _request(self, job: _Job, key: bytes, replace: bool, hints: set[bytes] | None) -> list[bytes]:
-        """The RESTORE request for a key, in pieces; empty if there is nothing to send, or no memory.
+        """The RESTORE request for a key, in pieces; empty if the key is gone, or there is no memory.
 
         Adds the key's template to `hints`.
         """
@@ -347,8 +340,6 @@ class KeyMigrator:
                 has_room = len(exempted(value)) < BATCH_BYTES or can_allocate(2 * len(value))
             if not has_room:
                 job.refusal = job.refusal or NO_MEMORY_FOR_COMMAND
-            elif value is None and key in job.copied and not job.order.copy:
-                return [encode_command([self._restore, key, b"1", dump_payload(b""), b"REPLACE", b"ABSTTL"])]
             if value is None or not has_room:
                 return []
             if hints is not None and isinstance(value, Hash) and (names := value.template()):

@@ -31,6 +31,7 @@ from node.context import NodeContext
 from node.dataset.database import Database
 from node.dispatch.blocking import Blocking, Waiter
 from node.key_migration.service import Ticket, naming
+from node.registry.registry import CommandTable
 from node.replication.service import Replication
 from node.resp.client import Client as Connection
 from node.resp.client import ReplyError
@@ -67,6 +68,7 @@ class KeyMoves:
         slot_pause: SlotPause,
         blocking: Blocking,
         peers: Peers,
+        table: Callable[[], CommandTable],
         start: Callable[[Callable[[], Awaitable[None]]], None],
     ) -> None:
         self._config = context.config
@@ -80,6 +82,7 @@ class KeyMoves:
         self._slot_pause = slot_pause
         self._blocking = blocking
         self._peers = peers
+        self._table = table
         self._start_task = start
         self._epoch = 0  # in which we lead a shard with an active record, or 0
         self._doubts: dict[int, tuple[list[_Keys], trio.CancelScope]] = {}  # by slot
@@ -92,7 +95,8 @@ class KeyMoves:
         if not self._is_leaving(slot):
             return None
         shard = self._cluster.core.state.me.shard_id.encode()
-        return Ticket(slot, self._epoch, b"%b%b:%d" % (_NAME, shard, slot))
+        hello = self._table().current_name(b"HELLO") or b"HELLO"
+        return Ticket(slot, self._epoch, b"%b%b:%d" % (_NAME, shard, slot), hello)
 
     def _is_leaving(self, slot: int) -> bool:
         state = self._cluster.core.state

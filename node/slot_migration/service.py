@@ -119,6 +119,7 @@ class Migrations:
             slot_pause=slot_pause,
             blocking=blocking,
             peers=peers,
+            table=table,
             start=self.start,
         )
         self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)

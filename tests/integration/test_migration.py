@@ -15,8 +15,7 @@ from redis.cluster import RedisCluster
 
 from connections import cluster_client, owned_slots, redis_client, wait_for_log
 from gossip.slots import key_slot
-from programs import program
-from shoal.testing import Cluster, Server
+from shoal.testing import Cluster, Error, Server
 from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.extended
@@ -267,24 +266,26 @@ def test_keys_count_as_used_when_they_arrive(make_cluster: Callable[..., Cluster
         assert max(node.object("IDLETIME", key) for key in keys) < node.object("IDLETIME", "a")
 
 
-@pytest.mark.parametrize("server", [None, "redis-server", "valkey-9/valkey-server"])
-def test_a_key_that_a_script_deletes_during_migrate_stays_deleted(
-    new_cluster: Callable[..., Cluster], server: str | None
-) -> None:
+def test_a_script_cannot_delete_a_key_in_flight(new_cluster: Callable[..., Cluster]) -> None:
+    """The target would bring it back."""
     cluster = new_cluster(1, {"cluster-node-timeout": 60_000}, replicas=0)
     [source] = cluster.nodes
-    target = cluster.join(cluster.start_node(server=server and program(server)))
-    source.call("MSET", "{c}job", "old", "{c}queue", 1)
+    target = cluster.join(cluster.start_node())
+    source.call("MSET", "{c}job", "old", "{c}queue", 1, "{c}other", 1)
     target.call("CLUSTER", "SETSLOT", key_slot(b"c"), "IMPORTING", source.node_id)
     source.call("CLUSTER", "SETSLOT", key_slot(b"c"), "MIGRATING", target.node_id)
     target.call("CLIENT", "PAUSE", 60_000, "WRITE")
     with ThreadPoolExecutor() as pool, redis.Redis(source.host, source.port, socket_timeout=60) as mover:
         moved = pool.submit(mover.migrate, target.host, target.port, "{c}job", 0, 60_000)
         wait_until(lambda: b"blocked_clients:1" in target.call("INFO", "clients"), "the key is on its way")
-        assert source.call("EVAL", "return redis.call('DEL', '{c}job')", 1, "{c}queue") == 1
+        script = "return redis.call(ARGV[1], ARGV[2])"
+        with pytest.raises(Error, match="undeclared keys were accessed during rehashing"):
+            source.call("EVAL", script, 1, "{c}queue", "DEL", "{c}job")
+        assert source.call("EVAL", script, 1, "{c}queue", "GET", "{c}job") == b"old"
+        assert source.call("EVAL", script, 1, "{c}queue", "INCR", "{c}other") == 2
         target.call("CLIENT", "UNPAUSE")
         assert moved.result()
-    assert target.call("DBSIZE") == 0
+    assert (source.call("DBSIZE"), target.call("DBSIZE")) == (2, 1)
 
 
 def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callable[..., Cluster]) -> None:

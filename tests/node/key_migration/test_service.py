@@ -148,6 +148,40 @@ async def test_the_connection_is_used_again_and_closed_when_idle(
     assert b"migrate_cached_sockets:0\r\n" in client.call("INFO", "stats")
 
 
+async def test_a_key_that_the_first_connection_may_have_delivered_is_no_conflict(
+    moving_node: Node, client: Any, target: Any
+) -> None:
+    """IOERR tells the operator that the target may have a copy."""
+    client.call("SET", "k", 1)
+    client.raw(*MOVE, "k", 0, 1000)
+    first = await target.accept_selected()
+    await first.request()
+    await first.close()
+    second = await target.accept_selected()
+    await second.request()
+    await second.say(b"-BUSYKEY Target key name already exists.\r\n")
+    assert (await _settled(client)).startswith(b"-IOERR ")
+    assert client.call("EXISTS", "k") == 1
+
+
+async def test_a_demoted_node_sends_no_key_again(
+    moving_node: Node,
+    client: Any,
+    target: Any,
+    new_client: Callable[[], Any],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    client.call("RPUSH", "k", "a")
+    assert new_client().raw("BLMOVE", "source", "k", "LEFT", "RIGHT", 0) is None
+    client.raw(*MOVE, "k", 0, 1000)
+    conversation = await target.accept_selected()
+    await conversation.request()
+    new_client().call("RPUSH", "source", "b")
+    monkeypatch.setattr(moving_node.moving, "_is_replica", lambda: True)
+    await conversation.say(b"+OK\r\n")
+    assert (await _settled(client)).startswith(b"-READONLY ")
+
+
 async def test_a_cached_connection_that_was_closed_is_replaced_once(
     moving_node: Node, client: Any, target: Any
 ) -> None:

@@ -20,8 +20,10 @@ CONFIG = {
 
 
 @pytest.fixture
-def cluster() -> Iterator[Cluster]:
-    with Cluster(shards=2, replicas=1, voters=True, config=CONFIG) as cluster:
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """An indirect parameter adds directives."""
+    config = CONFIG | getattr(request, "param", {})
+    with Cluster(shards=2, replicas=1, voters=True, config=config) as cluster:
         nodes = cluster.nodes
         eventually(lambda: all(b"shard_is_in_sync:1" in node.call("CLUSTER", "INFO") for node in nodes))
         assert cluster.primary_of("b").call("INCR", "b") == 1

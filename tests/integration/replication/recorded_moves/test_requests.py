@@ -12,6 +12,11 @@ from whole_cluster.connection import Connection, parsed
 pytestmark = pytest.mark.extended
 
 
+@pytest.mark.parametrize("cluster", [{"rename-command": "HELLO secret"}], indirect=True, ids=["HELLO"])
+def test_keys_move_if_a_command_has_another_name(cluster: Cluster) -> None:
+    move_key(cluster.primary_of("b"), cluster.primary_of("a"))
+
+
 def test_a_targets_replica_serves_asking_only_after_readonly(cluster: Cluster) -> None:
     """A client that follows ASK does not know that the target has been replaced meanwhile."""
     (replica,) = cluster.replicas_of("a")
