@@ -12,14 +12,14 @@ from typing import Any
 import click
 
 from ctl.backup.commands.options import Decorated, original_names_of, rename_option, store_of
-from ctl.backup.execute.archive.history import find_flush
+from ctl.backup.execute.archive.history import find_flushes
 from ctl.backup.execute.archive.reader import Archive, open_archive
 from ctl.backup.execute.rebuild import Rebuilder, ReplayOptions
 from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
 from ctl.backup.execute.restore.trial import temporary_folder
 from ctl.backup.execute.segments.folder import earlier_archives
 from ctl.backup.execute.series import read_all
-from ctl.backup.plan.archive.moment import blind_spots
+from ctl.backup.plan.archive.moment import blind_spots, choose_flush
 from ctl.backup.plan.archive.times import (
     TIME_FORMS,
     format_time,
@@ -93,9 +93,11 @@ def rebuilt(
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             if not options["as_json"] and (line := understood("--at", options["at"], now_ms, archive.index)):
                 say(line, err=True)
-            flush = (
-                await find_flush(archive, at_ms, replay.original_names) if options["before_flush"] else None
-            )
+            # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
+            flush, only_flushed = None, into.existing != "refuse"
+            if options["before_flush"]:
+                found = await find_flushes(archive, at_ms, replay.original_names)
+                flush = choose_flush(found, [db for db, _ in selection.databases], only_flushed=only_flushed)
             time_ms = flush.before_ms if flush else at_ms
             assert time_ms is not None
             point = starting_point_for(archive.index, time_ms, now_ms)
@@ -108,8 +110,7 @@ def rebuilt(
                     notes = [*passed_over(backups, time_ms), *other_clusters(backups, source.nodes)]
                     notes += earlier_archives(folder)
                 return replace(source, notes=(*source.notes, *notes))
-            # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
-            source = await rebuilder.before(flush, now_ms, only_flushed=into.existing != "refuse")
+            source = await rebuilder.before(flush, now_ms, only_flushed=only_flushed)
             return replace(source, notes=(*source.notes, *blind_spots(flush, archive.index, at_ms, now_ms)))
 
     with show.transfer_progress(quiet=options["as_json"]) as on_progress:

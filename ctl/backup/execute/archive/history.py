@@ -46,10 +46,12 @@ async def flushes(
             yield flush
 
 
-async def find_flush(archive: Archive, after_ms: int | None, original_names: Mapping[bytes, bytes]) -> Flush:
-    """The first FLUSHALL or FLUSHDB after a time, or else the latest. Raises CtlError.
+async def find_flushes(
+    archive: Archive, after_ms: int | None, original_names: Mapping[bytes, bytes]
+) -> list[Flush]:
+    """The first FLUSHALL or FLUSHDB after a time, with all that share its time, or else the latest.
 
-    One that a failover has undone does not count.
+    One that a failover has undone does not count. Raises CtlError.
     """
     if after_ms is None:
         require_intact(archive.index)
@@ -59,17 +61,25 @@ async def find_flush(archive: Archive, after_ms: int | None, original_names: Map
     later_points = reversed(archive.index.starting_points[1:])
     starts = [*(each.time_ms + MARGIN_MS for each in later_points), 0] if after_ms is None else [after_ms]
     for since_ms in starts:
-        latest = None
+        latest, first = None, list[Flush]()
         async with aclosing(flushes(archive, TimeRange(since_ms, until_ms), original_names)) as found:
             async for flush in found:
-                if flush.empties_databases and not flush.is_lost:
-                    if after_ms is not None:
-                        return flush
+                if not flush.empties_databases or flush.is_lost:
+                    continue
+                if after_ms is None:
                     latest = flush
+                elif not first or flush.before_ms == first[0].before_ms:
+                    first.append(flush)
+                elif flush.before_ms == after_ms:  # it is named exactly, while the earlier one only overlaps
+                    first = [flush]
+                elif flush.before_ms > after_ms:
+                    break
+        if first:
+            return first
         if latest is None:
             until_ms = since_ms
         elif latest.before_ms >= since_ms:  # otherwise its first shards may precede what was read
-            return latest
+            return [latest]
     require_intact(archive.index)
     when = "" if after_ms is None else f" after {format_time(after_ms)}"
     raise CtlError(

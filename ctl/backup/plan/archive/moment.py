@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from ctl.backup.plan.archive.flushes import GROUP_WITHIN_MS, Flush
@@ -15,6 +15,7 @@ from ctl.text import count, span
 from gossip.slots import SlotSet
 
 NEARBY_FLUSHES_MS = 600_000
+_OTHER_DATABASES = -1  # those that no FLUSHDB names
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +61,27 @@ def skew_notes(manifest: Manifest) -> list[str]:
         for note in manifest.notes
         if note.startswith(CLOCK_OF)
     ]
+
+
+def choose_flush(flushes: Sequence[Flush], databases: Collection[int], *, only_flushed: bool) -> Flush:
+    """The first of these flushes of one time that concerns `databases`, which may be empty for all.
+
+    With `only_flushed`, raises CtlError if undoing it would leave another one's keys missing.
+    """
+    selected = set(databases) or {_OTHER_DATABASES, *(db for each in flushes for db in each.databases)}
+
+    def emptied(flush: Flush) -> set[int]:
+        return selected.intersection(flush.databases or selected)
+
+    first, *others = [each for each in flushes if emptied(each)] or flushes[:1]
+    for other in others if only_flushed else ():
+        if other.shards - first.shards or emptied(other) - emptied(first):
+            raise CtlError(
+                f"{_described(first)} and {_described(other)} have the same time",
+                "Undo them one database at a time, with --db N:N. Or leave out --before-flush, which loses "
+                "the writes between that time and the flushes.",
+            )
+    return first
 
 
 def moment_before(flush: Flush, nearby: Sequence[Flush], now_ms: int, *, only_flushed: bool) -> Moment:
@@ -139,6 +161,11 @@ def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:
     earlier = [each for each in others if each.before.time_ms <= flush.before.time_ms]
     later = others[len(earlier) :]
     return [
-        f"There is also {_described(each)}. To undo that one, give its time with --at."
+        f"There is also {_described(each)}. "
+        + (
+            "With that time, --at finds the first flush of the databases in --db."
+            if each.before_ms == flush.before_ms
+            else "To undo that one, give its time with --at."
+        )
         for each in (*earlier[-1:], *later[:1])
     ]

@@ -9,7 +9,7 @@ import redis
 import trio
 
 from archiving import Archiver, now_ms
-from ctl.backup.execute.archive.history import find_flush
+from ctl.backup.execute.archive.history import find_flushes
 from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.archive.times import format_time
@@ -152,7 +152,7 @@ def test_a_history_spans_backups(ctl, cluster, tmp_path, monkeypatch):
 
     async def latest_flush():
         async with open_archive(archiver.folder, ObjectStore()) as archive:
-            return await find_flush(archive, None, {})
+            return (await find_flushes(archive, None, {}))[0]
 
     assert trio.run(latest_flush).after_ms <= written_ms
 

@@ -377,6 +377,31 @@ def test_only_what_a_flush_removed_is_merged_back(source: Source, target: Cluste
     assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "1"}, {"b": "1"})
 
 
+def test_flushes_of_the_same_time_are_told_apart_by_database(
+    ctl: Any, source: Source, target: Cluster, restore: Restore
+) -> None:
+    """While the archiver is down, it takes no checkpoints."""
+    for db in (0, 1):
+        source.call("SET", "a", db, db=db)
+    source.now()
+    source.archiver.kill()
+    source.everywhere("FLUSHDB", db=1)
+    source.call("SET", "b", "between")
+    source.everywhere("FLUSHALL")
+    source.archiver.start()
+    source.now()
+    [time] = {
+        each["before"] for each in ctl.json("history", str(source.archiver.folder), "--flushes")["flushes"]
+    }
+    restore("--before-flush", "--at", time)
+    assert (content(target), content(target, 1)) == ({"a": "0"}, {"a": "1"})
+    undo = ("--before-flush", "--at", time, "--skip-existing")
+    assert "have the same time" in restore(*undo, into=source.cluster, status=1)
+    for databases in ("0:0", "1:1"):
+        restore(*undo, "--db", databases, into=source.cluster)
+    assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "0", "b": "between"}, {"a": "1"})
+
+
 def test_flushes_through_the_proxy_port(ctl: Any, tmp_path: Path, restore: Restore) -> None:
     with Cluster(shards=2, replicas=0, proxy=True) as cluster, archived(cluster, tmp_path) as source:
         proxy = SimpleNamespace(host=cluster.nodes[0].host, port=cluster.proxy_port)

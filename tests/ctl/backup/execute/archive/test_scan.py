@@ -284,7 +284,8 @@ async def test_a_flush_that_a_failover_has_undone_is_not_the_latest(log, monkeyp
     log.branch("promoted", kept)
     log.checkpoint(2, {"promoted": "0-1", "b": "2"})
     monkeypatch.setattr(history, "flushes", flushes)
-    assert (await history.find_flush(SimpleNamespace(index=log.index), None, {})).command == "FLUSHALL"
+    [latest] = await history.find_flushes(SimpleNamespace(index=log.index), None, {})
+    assert latest.command == "FLUSHALL"
 
 
 def test_a_gap_may_hide_the_rest_of_a_flush(log):
