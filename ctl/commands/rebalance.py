@@ -15,9 +15,11 @@ from ctl.execute.fleet import Fleet
 from ctl.execute.slots.loads import loads_of
 from ctl.plan.change import Change
 from ctl.plan.moves import primary_named, require_stable_slots
-from ctl.plan.rebalance import THRESHOLD_PERCENT, plan_rebalance, shares_of
+from ctl.plan.rebalance import THRESHOLD_PERCENT, imbalance_after, plan_rebalance, shares_of
+from ctl.plan.unsharded import databases_in
 from ctl.render.formatting import plural
 from ctl.snapshot import ClusterSnapshot
+from gossip.slots import SlotSet
 
 
 @click.command("rebalance", cls=Verb, example="ctl cluster rebalance --use-empty")
@@ -65,10 +67,14 @@ def command(weights: tuple[str, ...], use_empty: bool, threshold: float, by: Any
         load = None if by == "slots" else await loads_of(fleet, snapshot, by)
         moves = plan_rebalance(snapshot, shares, load, threshold_percent=threshold)
         total = sum(len(move.slots) for move in moves)
-        title = f"all nodes are within {threshold:g} % of their shares"
+        title, risks = f"all nodes are within {threshold:g} % of their shares", []
+        if load is not None and (slot := imbalance_after(shares, load, moves, threshold)) is not None:
+            databases = "".join(f" (database {db})" for db in databases_in(snapshot, SlotSet([slot])))
+            title = f"the nodes stay unbalanced, because slot {slot}{databases} cannot be split"
+            risks = [f"{title.capitalize()}."]
         if moves:
             title = f"move {plural(total, 'slot')}"
-        return await build(fleet, snapshot, "rebalance", title, moves)
+        return await build(fleet, snapshot, "rebalance", title, moves, *risks)
 
     make_change(ChangeOptions.of(options), plan)
 

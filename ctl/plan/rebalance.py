@@ -153,6 +153,26 @@ def rebalance_load(
     return to
 
 
+def imbalance_after(
+    shares: Sequence[WeightedPrimary],
+    load: Mapping[int, float],
+    moves: Sequence[Move],
+    threshold_percent: float,
+) -> int | None:
+    """If the moves leave a node off its share, the heaviest slot of the node that is furthest above."""
+    slots = {share.node: share.slots for share in shares}
+    for move in moves:
+        slots[move.source] -= move.slots
+        slots[move.target] |= move.slots
+    loads = {node: sum(load.get(slot, 0.0) for slot in owned) for node, owned in slots.items()}
+    unit = sum(loads.values()) / sum(share.weight for share in shares)
+    wanted = {share.node: unit * share.weight for share in shares}
+    if not any(_off(loads[node], wanted[node], threshold_percent) for node in loads):
+        return None
+    fullest = max(loads, key=lambda node: loads[node] - wanted[node])
+    return max(slots[fullest], key=lambda slot: load.get(slot, 0.0), default=None)
+
+
 def plan_rebalance(
     snapshot: ClusterSnapshot,
     shares: Sequence[WeightedPrimary],

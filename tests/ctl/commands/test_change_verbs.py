@@ -193,7 +193,10 @@ def test_slots_are_evened_out_by_keys(made: Any) -> None:
             lambda: [n["keys"] for n in made.json("status")["nodes"] if n["role"] == "primary"] == [100] * 3,
             "the source has deleted the keys that it gave away",
         )
-        assert "nothing to do" in made("rebalance", "--by", "keys")
+        assert "nothing to do: all nodes are within" in made("rebalance", "--by", "keys")
+        client.mset({f"{{{tags[0]}}}:{number}": number for number in range(1000)})
+        slot = client.keyslot(tags[0])
+        assert f"stay unbalanced, because slot {slot} cannot" in made("rebalance", "--by", "keys")
     made("rebalance", "--yes", "--threshold", "0")
 
 
