@@ -151,6 +151,7 @@ def require_unused_directory(directory: Path) -> None:
 
     Raises CtlError.
     """
+    _require_utf8("the directory's name", str(directory.absolute()))
     existing = local.load(directory)
     if existing is None:
         return
@@ -172,12 +173,16 @@ def require_unused_directory(directory: Path) -> None:
     )
 
 
+def _require_utf8(what: str, text: str) -> None:
+    if re.search("[\ud800-\udfff]", text):  # Python's stand-ins for undecodable bytes
+        raise UsageError(f"{what} is not valid UTF-8")
+
+
 def credentials_of(given: Credentials, directives: Iterable[Directive]) -> Credentials:
     """ctl's login on new nodes: `given`, or else their `requirepass`. Raises UsageError if it cannot work."""
     pairs = [*directives]
     for name, value in [("the password", given.password or ""), *pairs]:
-        if re.search("[\ud800-\udfff]", name + value):  # undecodable bytes
-            raise UsageError(f"{name} is not valid UTF-8")
+        _require_utf8(name, name + value)
     values = dict(pairs)
     required = unquoted(values.get("requirepass", ""))
     if not given.password and required:

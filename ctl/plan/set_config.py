@@ -119,10 +119,11 @@ def plan_set_config(
     It is all nodes or none: the plan is refused if a node does not know a directive, does not answer, or
     (with `rewrite`) was started without a configuration file.
     """
-    silent = [member.name for member in snapshot.members if not member.reachable]
-    if silent:
+    if silent := [member for member in snapshot.members if not member.reachable]:
+        reason = f": {silent[0].reason}" if silent[0].reason else ""
         raise NoAnswerError(
-            f"{listed(silent, 'does')} not answer", "A setting is changed on all nodes or on none."
+            f"{listed([member.name for member in silent], 'does')} not answer{reason}",
+            "A setting is changed on all nodes or on none.",
         )
     for member in snapshot.members:
         if unknown := [name for name in values if name not in current[member.node_id]]:

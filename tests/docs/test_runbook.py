@@ -429,7 +429,7 @@ def test_a_larger_backlog_bridges_a_disconnection(three: Cluster, recipe: Run) -
 
     primary.call("CONFIG", "SET", "repl-backlog-size", "16kb")
     assert needs_full_sync()
-    recipe(three)
+    recipe(three, SIZE="64mb")
     assert not needs_full_sync()
 
 
