@@ -468,8 +468,10 @@ cdef class Dispatcher(CallStack):
             if has_failed:
                 add_count(&call.command.counts.failed, 1)
             self.observers.end(call, start_ns, call.reply_end() - end)
-        if call.lru_flag and call.command.touches_keys and not has_failed and not call.db.uses.counts_only_writes:
-            self.effects.touch_keys(call)
+        if call.lru_flag and not call.db.uses.counts_only_writes:
+            # As in Redis, a refused RESTORE is a use. MIGRATE has used the sender's copy, which would otherwise seem the newer one.
+            if (call.command.flags & RESTORES != 0) if has_failed else call.command.touches_keys:
+                self.effects.touch_keys(call)
         has_changed = call.change_count != 0 or self._has_removals() or self.effects.changes.has_logged()
         if has_changed:
             if is_read:

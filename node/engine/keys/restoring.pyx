@@ -20,9 +20,8 @@ from node.engine.core.buffer cimport Buffer, append, reserve
 from node.engine.core.lazyfree cimport REPLACED
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.records cimport (
-    INTEGER, KIND, STRING, STRING_BYTES_MAX, TYPE, VALUE, free_record, lru_of, new_record, share_value, value_bytes, value_of,
+    INTEGER, KIND, STRING, STRING_BYTES_MAX, TYPE, VALUE, free_record, new_record, share_value, value_bytes, value_of,
 )
-from node.engine.core.table cimport set_lru_at
 from node.engine.core.values cimport FOR_ALL, Held, Loaded, Saving, notify_stored, part_due_ms
 from node.engine.files.crc64 cimport sum_of
 from node.engine.files.reading cimport Input, unsigned_at
@@ -213,9 +212,6 @@ cdef int restore(Request request) noexcept nogil:
         return 0
     is_there = request.find(&key, 1)
     if is_there and not options.replaces:
-        # As in Redis. MIGRATE has used the sender's copy, which would otherwise seem to be the newer one.
-        if request.lru_flag and not request.db.uses.counts_only_writes:
-            set_lru_at(key.entry, request.db.uses.used(lru_of(key.record), request.now_ms, False, True))
         return request.reply_error(b"BUSYKEY Target key name already exists.")
     if not _read_expiry(request, &options, &expire_at_ms):
         return 0

@@ -119,6 +119,17 @@ def test_use_ends_idleness(client, advance, under, use):
     assert client.call("OBJECT", "IDLETIME", "k") == 0
 
 
+@pytest.mark.parametrize(("no_touch", "idle_s"), [("OFF", 0), ("ON", 60)])
+def test_a_refused_restore_is_a_use(client, advance, under, no_touch, idle_s):
+    under("allkeys-lru")
+    client.call("SET", "k", "v")
+    payload = client.call("DUMP", "k")
+    advance(60_000)
+    client.call("CLIENT", "NO-TOUCH", no_touch)
+    assert client.error("RESTORE", "k", 0, payload).startswith("BUSYKEY")
+    assert client.call("OBJECT", "IDLETIME", "k") == idle_s
+
+
 def test_a_compaction_rule_uses_its_destination(client, advance, under):
     under("allkeys-lru")
     for key in ("raw", "hourly"):
