@@ -7,8 +7,8 @@ or applied twice. Only requests for the slots of these keys are checked (`Server
 No field of such a hash expires, or a big one might never leave. The cron skips it, and once a field is due,
 reads wait too.
 
-Some changes pass no check: a key expires, a database is flushed, or a client that was blocked on another key
-moves an element to this one. Such changes are recorded (`changed`), and the key is sent again.
+Some changes pass no check: a key expires, a database is flushed, or outside an open slot, a script or a
+blocked client writes it. Such changes are recorded (`changed`), and the key is sent again if it exists.
 In a shard with a record a flush waits too, since a successor removes only the copies of keys that it has.
 `_RESERVE DRAIN` waits until no key is in flight.
 """

@@ -92,6 +92,11 @@ class Target:
             self._dialect = dialect_of_server(await self.reply(timeout_s))
         return self._dialect
 
+    async def is_usable(self) -> bool:
+        """Closes the connection if the target has."""
+        await self._client.close_if_hung_up()
+        return not self._client.closed
+
     def cut(self) -> None:
         """Breaks the connection from outside: its user gets WriteFailed or ReadFailed."""
         self._client.cut()
@@ -126,9 +131,9 @@ class TargetPool:
         """A connection for exclusive use; give it back or drop it afterwards. Raises ConnectError."""
         if not self.may_reach(*address):
             raise ConnectError("{}:{}".format(*address), "cut off by DEBUG FAULT")
-        for at in reversed(range(len(self._idle))):
-            if self._idle[at].address == address:
-                target = self._idle.pop(at)
+        while target := next((each for each in reversed(self._idle) if each.address == address), None):
+            self._idle.remove(target)
+            if await target.is_usable():  # or the caller could not tell whether its requests have arrived
                 self._used.add(target)
                 return target
         if self.count >= CONNECTIONS_MAX and self._idle:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from connections import cluster_client, owned_slots, redis_client, wait_for_log
 from gossip.slots import key_slot
 from shoal.testing import Cluster, Error, Server
 from waiting import PACE_S, wait_until
+from whole_cluster.connection import Connection
 
 pytestmark = pytest.mark.extended
 
@@ -266,25 +268,72 @@ def test_keys_count_as_used_when_they_arrive(make_cluster: Callable[..., Cluster
         assert max(node.object("IDLETIME", key) for key in keys) < node.object("IDLETIME", "a")
 
 
-def test_a_script_cannot_delete_a_key_in_flight(new_cluster: Callable[..., Cluster]) -> None:
-    """The target would bring it back."""
+@pytest.fixture
+def ends(new_cluster: Callable[..., Cluster]) -> tuple[Server, Server]:
+    """A primary with all slots, and an empty one."""
     cluster = new_cluster(1, {"cluster-node-timeout": 60_000}, replicas=0)
-    [source] = cluster.nodes
-    target = cluster.join(cluster.start_node())
-    source.call("MSET", "{c}job", "old", "{c}queue", 1, "{c}other", 1)
+    return cluster.nodes[0], cluster.join(cluster.start_node())
+
+
+def open_slot(source: Server, target: Server) -> None:
     target.call("CLUSTER", "SETSLOT", key_slot(b"c"), "IMPORTING", source.node_id)
     source.call("CLUSTER", "SETSLOT", key_slot(b"c"), "MIGRATING", target.node_id)
+
+
+@contextmanager
+def in_flight(source: Server, target: Server, key: str) -> Iterator[None]:
+    open_slot(source, target)
     target.call("CLIENT", "PAUSE", 60_000, "WRITE")
     with ThreadPoolExecutor() as pool, redis.Redis(source.host, source.port, socket_timeout=60) as mover:
-        moved = pool.submit(mover.migrate, target.host, target.port, "{c}job", 0, 60_000)
-        wait_until(lambda: b"blocked_clients:1" in target.call("INFO", "clients"), "the key is on its way")
+        moved = pool.submit(mover.migrate, target.host, target.port, key, 0, 60_000)
+        try:
+            wait_until(
+                lambda: b"blocked_clients:1" in target.call("INFO", "clients"), "the key is on its way"
+            )
+            yield
+        finally:
+            target.call("CLIENT", "UNPAUSE")
+        assert moved.result()
+
+
+def test_a_blocked_client_cannot_empty_a_key_in_flight(ends: tuple[Server, Server]) -> None:
+    source, target = ends
+    for name in ("in", "mid", "out"):
+        source.call("RPUSH", f"{{c}}{name}", name)
+    with Connection(source.port, None, {}, 60) as first, Connection(source.port, None, {}, 60) as second:
+        first.send(("BLMOVEM", "{c}in", "{c}mid", "LEFT", "RIGHT", 0, "EXACTLY", 2, "BULK"))
+        second.send(("BLMOVEM", "{c}mid", "{c}out", "LEFT", "RIGHT", 0, "EXACTLY", 3, "BULK"))
+        wait_until(lambda: b"blocked_clients:2" in source.call("INFO", "clients"), "both wait")
+        with in_flight(source, target, "{c}mid"):
+            source.call("RPUSH", "{c}in", "new")
+        assert source.call("LRANGE", "{c}in", 0, -1) == [b"in", b"new"]
+        assert source.call("LRANGE", "{c}out", 0, -1) == [b"out"]
+
+
+def test_a_conflict_is_reported_after_the_target_has_closed_an_idle_connection(
+    ends: tuple[Server, Server],
+) -> None:
+    source, target = ends
+    source.call("SET", "{c}first", 1)
+    open_slot(source, target)
+    copy = ("MIGRATE", target.host, target.port, "{c}first", 0, 60_000, "COPY")
+    source.call(*copy)
+    assert target.call("CLIENT", "KILL", "TYPE", "normal")
+    wait_until(lambda: b"restore-asking" not in target.call("CLIENT", "LIST"), "the connection is closed")
+    with pytest.raises(Error, match="BUSYKEY"):
+        source.call(*copy)
+
+
+def test_a_script_cannot_delete_a_key_in_flight(ends: tuple[Server, Server]) -> None:
+    """The target would bring it back."""
+    source, target = ends
+    source.call("MSET", "{c}job", "old", "{c}queue", 1, "{c}other", 1)
+    with in_flight(source, target, "{c}job"):
         script = "return redis.call(ARGV[1], ARGV[2])"
         with pytest.raises(Error, match="undeclared keys were accessed during rehashing"):
             source.call("EVAL", script, 1, "{c}queue", "DEL", "{c}job")
         assert source.call("EVAL", script, 1, "{c}queue", "GET", "{c}job") == b"old"
         assert source.call("EVAL", script, 1, "{c}queue", "INCR", "{c}other") == 2
-        target.call("CLIENT", "UNPAUSE")
-        assert moved.result()
     assert (source.call("DBSIZE"), target.call("DBSIZE")) == (2, 1)
 
 

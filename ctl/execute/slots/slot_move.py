@@ -488,6 +488,7 @@ class KeyMover:
             options = ["REPLACE"] if found.same else []
             [reply] = await self._exchange(route, [replace(batch, keys=[key])], lane, *options)
             if _is_busy(reply):
+                self._leftovers.set_clean([batch.slot], "")
                 values = "values too large to compare" if found.lacks_room else "different values"
                 raise KeyConflictError(route, batch.slot, key, batch.db, values)
             if isinstance(reply, ReplyError):

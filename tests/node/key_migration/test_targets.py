@@ -70,8 +70,7 @@ async def test_a_cut_off_peer_gets_no_more_messages(connections: TargetPool) -> 
     await other.send([b"PING"], 1)
     connections.may_reach = lambda _host, _port: True
     again = await connections.take(HERE, 1)
-    assert again is idle
-    with pytest.raises(WriteFailed):
-        await again.reply(30)
+    assert again is not idle, "that one was cut too"
+    await again.send([b"PING"], 1)
     for target in (used, again, other):
         await connections.drop(target)
