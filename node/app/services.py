@@ -174,6 +174,7 @@ class Services:
                 *([self.migrations.slot_pause] if self.migrations else []),
                 self.moving.flight.block_reason,
             ],
+            in_flight=self.moving.flight,
             reservations=self.reservations,
             snapshot_waits=self.snapshot_waits,
             primary=lambda: self.replication.follower.primary,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from node.client.blocks import Block
@@ -75,6 +75,7 @@ class CheckDeps(NamedTuple):
     route: Route | None  # None outside a cluster
     moved: list[bytes | None]  # cached replies of `route`, by `checks.moved_index`; it may be shorter
     holds: Sequence[Hold]
+    in_flight: Container[tuple[int, bytes]]  # the databases and keys that MIGRATE is sending
     reservations: Reservations
     snapshot_waits: SnapshotWaits
     primary: Callable[[], tuple[str, int] | None]  # the one that this node follows

@@ -10,7 +10,7 @@ from libc.string cimport memcmp
 
 from node.base.borrowed cimport bytearray_data, raise_pending
 from node.base.parallel cimport add_count, assert_node_locked, is_parallel, worker_count
-from node.base.state cimport PAUSED, ServerState
+from node.base.state cimport PAUSED
 from node.client.output_room cimport SHORT_OUTPUT_BYTES, has_output_room
 from node.client.queue cimport Queue, dequeue, enqueue, has_items
 from node.client.topics cimport Interest, unpin
@@ -122,7 +122,7 @@ cdef class Retries:
         waiter.load_retry(call, key)
         if is_parallel and not self._lock_set.try_keys(call):
             return self._leave_to_main(call.client, key)
-        if self._checks.is_clustered and _may_have_moved(call, waiter, self._checks.state):
+        if self._checks.is_clustered and _may_have_moved(call, waiter, self._checks):
             with gil:
                 self._clients.retry_as(call.client, waiter.request())
             return 0
@@ -198,18 +198,16 @@ cdef inline bint _wants_more(Waiter waiter) noexcept nogil:
     return waiter.keys.first.mark
 
 
-cdef bint _may_have_moved(Call call, Waiter waiter, ServerState state) except -1 nogil:
-    """Whether a key is missing or may be in flight while its slot moves, so that the request has to be checked again.
+cdef bint _may_have_moved(Call call, Waiter waiter, Checks checks) except -1 nogil:
+    """Whether a key is missing or in flight while its slot moves, so that the request has to be checked again.
 
     A move must not create its destination anew or empty a key that has been sent, nor TS.READ report a deletion. Other waiters
     just go on waiting.
     """
     cdef const Topic* awaited = waiter.keys.first.topic
-    cdef int number, arg, slot = call.db.slot_for(awaited.name, awaited.size)
-    if bytearray_data(call.client.served)[slot] == SERVED:
+    cdef int number, arg
+    if bytearray_data(call.client.served)[call.db.slot_for(awaited.name, awaited.size)] == SERVED:
         return False
-    if call.command.range_count > 1 and state.holds != NULL and state.holds[slot]:
-        return True
     with gil:
         if call.command.range_count < 2 and call.command.spec.at_timeout is None:
             return False
@@ -218,6 +216,10 @@ cdef bint _may_have_moved(Call call, Waiter waiter, ServerState state) except -1
         arg = call.keys()[number]
         if call.db.entry_of(call.argv[arg], call.sizes[arg], call.locate(arg).slot, call.locate(arg).hashed) == NULL:
             return True
+        if call.command.flags & WRITE:
+            with gil:
+                if (call.db.index, call.argv[arg][:call.sizes[arg]]) in checks.deps.in_flight:
+                    return True
     return False
 
 

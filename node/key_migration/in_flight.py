@@ -33,7 +33,10 @@ DatabaseKey = tuple[int, bytes]
 
 
 class KeysInFlight:
-    """All of a node's keys in flight. `changed` holds the keys that were modified after they were sent."""
+    """All of a node's keys in flight. `changed` holds the keys that were modified after they were sent.
+
+    `written` holds those whose last change was a write, rather than an expiry, an eviction or a flush.
+    """
 
     def __init__(self, context: NodeContext, *, watchers: list[Watcher]) -> None:
         """`watchers` are the `slot_watchers` of node.dispatch.effects."""
@@ -42,6 +45,7 @@ class KeysInFlight:
         self._server_state = context.server_state
         self._waiting: dict[DatabaseKey, list[Client]] = {}  # the clients waiting for each key in flight
         self.changed: set[DatabaseKey] = set()
+        self.written: set[DatabaseKey] = set()
 
     def __contains__(self, key: object) -> bool:
         return key in self._waiting
@@ -65,6 +69,7 @@ class KeysInFlight:
         """Releases the key; clients that waited for it resume at the end of the turn."""
         waiting = self._waiting.pop((db.index, key))
         self.changed.discard((db.index, key))
+        self.written.discard((db.index, key))
         self._server_state.release_slot(db.key_slot(key))
         if not self._waiting:
             self._watchers.remove(self._noticed)
@@ -101,8 +106,13 @@ class KeysInFlight:
         for kind, _, key, index in changes:
             if kind is EventClass.DATABASE:
                 self.changed.update(each for each in self._waiting if each[0] == index)
+                self.written -= {each for each in self.written if each[0] == index}
             elif (index, key) in self._waiting:
                 self.changed.add((index, key))
+                if kind in (EventClass.EXPIRED, EventClass.EVICTED):
+                    self.written.discard((index, key))
+                else:
+                    self.written.add((index, key))
 
 
 def _wait(client: Client, waiting: list[Client]) -> Block:

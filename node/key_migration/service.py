@@ -59,6 +59,7 @@ _CANNOT_READ = b"IOERR error or timeout reading to target instance"
 _REFUSED_CONNECTION = "connection refused"  # Redis sees it when it writes
 _REFUSED = b"ERR Target instance replied with error: "
 _RESTLESS = b"ERR A key kept changing while it was being sent, so it stays on this node"
+_DELETED = b"ERR A key was deleted on this node while it was being sent, but the target keeps its copy"
 _NOT_OURS = b"READONLY You can't write against a read only replica."
 _UNCONFIRMED = b"TRYAGAIN The shard has not confirmed the move, so the keys stay on this node"
 _NOT_HERE = b"ERR MIGRATE cannot wait for the target inside a transaction or a script"
@@ -340,6 +341,13 @@ class KeyMigrator:
                 has_room = len(exempted(value)) < BATCH_BYTES or can_allocate(2 * len(value))
             if not has_room:
                 job.refusal = job.refusal or NO_MEMORY_FOR_COMMAND
+            elif (
+                value is None
+                and key in job.sent
+                and (db.index, key) in self.flight.written
+                and not job.order.copy
+            ):
+                job.refusal = job.refusal or _DELETED  # a late deletion there could hit a newer value
             if value is None or not has_room:
                 return []
             if hints is not None and isinstance(value, Hash) and (names := value.template()):

@@ -310,6 +310,17 @@ def test_a_blocked_client_cannot_empty_a_key_in_flight(ends: tuple[Server, Serve
         assert source.call("LRANGE", "{c}out", 0, -1) == [b"out"]
 
 
+def test_a_blocked_client_keeps_its_turn_while_another_key_is_in_flight(ends: tuple[Server, Server]) -> None:
+    source, target = ends
+    for name in ("in", "out", "other"):
+        source.call("RPUSH", f"{{c}}{name}", name)
+    with Connection(source.port, None, {}, 60) as waiter, Connection(source.port, None, {}, 60) as pusher:
+        waiter.send(("BLMOVEM", "{c}in", "{c}out", "LEFT", "RIGHT", 0, "EXACTLY", 2, "BULK"))
+        wait_until(lambda: b"blocked_clients:1" in source.call("INFO", "clients"), "it waits")
+        with in_flight(source, target, "{c}other"):
+            assert pusher.exchange(("RPUSH", "{c}in", "new"), ("LLEN", "{c}out"))[-1] == b":3\r\n"
+
+
 def test_a_conflict_is_reported_after_the_target_has_closed_an_idle_connection(
     ends: tuple[Server, Server],
 ) -> None:

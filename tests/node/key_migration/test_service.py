@@ -164,6 +164,19 @@ async def test_a_key_that_the_first_connection_may_have_delivered_is_no_conflict
     assert client.call("EXISTS", "k") == 1
 
 
+@pytest.mark.parametrize(("deletion", "reply"), [("DEL k", b"-ERR A key was deleted"), ("FLUSHALL", b"+OK")])
+async def test_a_key_that_a_script_deletes_in_flight_is_reported(
+    moving_node: Node, client: Any, target: Any, new_client: Callable[[], Any], deletion: str, reply: bytes
+) -> None:
+    client.call("SET", "k", 1)
+    client.raw(*MOVE, "k", 0, 1000)
+    conversation = await target.accept_selected()
+    await conversation.request()
+    new_client().call("EVAL", "redis.call(unpack(ARGV))", 0, *deletion.split())
+    await conversation.say(b"+OK\r\n")
+    assert (await _settled(client)).startswith(reply)
+
+
 async def test_a_demoted_node_sends_no_key_again(
     moving_node: Node,
     client: Any,
