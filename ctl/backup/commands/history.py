@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import time
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from pathlib import Path
 from typing import Any
@@ -101,19 +101,24 @@ def _restore_command(folder: Path, options: Mapping[str, Any]) -> str:
 
 
 async def _list_flushes(flushes: AsyncGenerator[Flush, None], printer: EventPrinter) -> str | None:
-    """Returns the options of `restore` that undo the last flush."""
-    undo = None
+    """Returns the options of `restore` that undo the flushes of the last time."""
+    last: list[Flush] = []
     async with aclosing(flushes):
         async for flush in flushes:
             printer.add([flush])
-            undo = None if flush.is_lost else _undo_options(flush)
-    return undo
+            if last and last[0].before_ms != flush.before_ms:
+                last.clear()
+            last += [] if flush.is_lost else [flush]
+    return _undo_options(last) if last else None
 
 
-def _undo_options(flush: Flush) -> str:
-    options = ["--before-flush"] if flush.empties_databases else []
-    options += [f"--at {format_time(flush.before_ms)}", *(f"--db {db}:{db}" for db in flush.databases)]
-    return " ".join([*options, "--replace" if flush.command == "SWAPDB" else "--skip-existing"])
+def _undo_options(flushes: Sequence[Flush]) -> str:
+    options = ["--before-flush"] if all(each.empties_databases for each in flushes) else []
+    options += [f"--at {format_time(flushes[0].before_ms)}"]
+    if all(each.databases for each in flushes):
+        options += [f"--db {db}:{db}" for db in sorted({db for each in flushes for db in each.databases})]
+    replaces = all(each.command == "SWAPDB" for each in flushes)
+    return " ".join([*options, "--replace" if replaces else "--skip-existing"])
 
 
 async def _list_changes(

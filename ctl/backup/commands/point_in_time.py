@@ -19,7 +19,7 @@ from ctl.backup.execute.restore.run import RestoreTarget, check_cluster
 from ctl.backup.execute.restore.trial import temporary_folder
 from ctl.backup.execute.segments.folder import earlier_archives
 from ctl.backup.execute.series import read_all
-from ctl.backup.plan.archive.moment import blind_spots, choose_flush
+from ctl.backup.plan.archive.moment import blind_spots, combined
 from ctl.backup.plan.archive.times import (
     TIME_FORMS,
     format_time,
@@ -93,25 +93,26 @@ def rebuilt(
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             if not options["as_json"] and (line := understood("--at", options["at"], now_ms, archive.index)):
                 say(line, err=True)
-            # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
-            flush, only_flushed = None, into.existing != "refuse"
+            flush, notes = None, list[str]()
             if options["before_flush"]:
                 found = await find_flushes(archive, at_ms, replay.original_names)
-                flush = choose_flush(found, [db for db, _ in selection.databases], only_flushed=only_flushed)
+                flush, notes = combined(found, [db for db, _ in selection.databases])
             time_ms = flush.before_ms if flush else at_ms
             assert time_ms is not None
             point = starting_point_for(archive.index, time_ms, now_ms)
             await check_cluster(into, selection)
             rebuilder = Rebuilder(archive, point, scratch, replay, selection, on_progress)
             if flush is None:
-                source, notes = await rebuilder.at(time_ms), []
+                source = await rebuilder.at(time_ms)
                 if is_recent and not archive.is_store_only:
                     backups = read_all(folder)[0]
                     notes = [*passed_over(backups, time_ms), *other_clusters(backups, source.nodes)]
                     notes += earlier_archives(folder)
                 return replace(source, notes=(*source.notes, *notes))
-            source = await rebuilder.before(flush, now_ms, only_flushed=only_flushed)
-            return replace(source, notes=(*source.notes, *blind_spots(flush, archive.index, at_ms, now_ms)))
+            # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
+            source = await rebuilder.before(flush, now_ms, only_flushed=into.existing != "refuse")
+            notes += blind_spots(flush, archive.index, at_ms, now_ms)
+            return replace(source, notes=(*source.notes, *notes))
 
     with show.transfer_progress(quiet=options["as_json"]) as on_progress:
         return run(rebuild, ends=ENDS)

@@ -49,7 +49,8 @@ async def flushes(
 async def find_flushes(
     archive: Archive, after_ms: int | None, original_names: Mapping[bytes, bytes]
 ) -> list[Flush]:
-    """The first FLUSHALL or FLUSHDB after a time, with all that share its time, or else the latest.
+    """The first FLUSHALL or FLUSHDB after a time, with all that share its time; or else the latest, with
+    those of its transaction.
 
     One that a failover has undone does not count. Raises CtlError.
     """
@@ -61,13 +62,19 @@ async def find_flushes(
     later_points = reversed(archive.index.starting_points[1:])
     starts = [*(each.time_ms + MARGIN_MS for each in later_points), 0] if after_ms is None else [after_ms]
     for since_ms in starts:
-        latest, first = None, list[Flush]()
+        latest, first = list[Flush](), list[Flush]()
         async with aclosing(flushes(archive, TimeRange(since_ms, until_ms), original_names)) as found:
             async for flush in found:
                 if not flush.empties_databases or flush.is_lost:
                     continue
                 if after_ms is None:
-                    latest = flush
+                    cuts = set(flush.cuts.values())
+                    latest = [
+                        each
+                        for each in latest
+                        if each.before_ms == flush.before_ms and cuts & {*each.cuts.values()}
+                    ]
+                    latest.append(flush)
                 elif not first or flush.before_ms == first[0].before_ms:
                     first.append(flush)
                 elif flush.before_ms == after_ms:  # it is named exactly, while the earlier one only overlaps
@@ -76,10 +83,10 @@ async def find_flushes(
                     break
         if first:
             return first
-        if latest is None:
+        if not latest:
             until_ms = since_ms
-        elif latest.before_ms >= since_ms:  # otherwise its first shards may precede what was read
-            return [latest]
+        elif latest[0].before_ms >= since_ms:  # otherwise its first shards may precede what was read
+            return latest
     require_intact(archive.index)
     when = "" if after_ms is None else f" after {format_time(after_ms)}"
     raise CtlError(

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import reduce
+from operator import or_
 
 from ctl.backup.plan.archive.flushes import GROUP_WITHIN_MS, Flush
 from ctl.backup.plan.archive.index import GAP_MS, ArchiveIndex
@@ -11,11 +14,10 @@ from ctl.backup.plan.archive.records import Checkpoint, ShardState
 from ctl.backup.plan.archive.times import WRONG_CLOCK, TimeRange, format_time, gaps_in, restorable_range
 from ctl.backup.plan.backup import CLOCK_OF, Manifest, slots_of, slots_text
 from ctl.errors import CtlError
-from ctl.text import count, span
+from ctl.text import count, listed, span
 from gossip.slots import SlotSet
 
 NEARBY_FLUSHES_MS = 600_000
-_OTHER_DATABASES = -1  # those that no FLUSHDB names
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,25 +65,40 @@ def skew_notes(manifest: Manifest) -> list[str]:
     ]
 
 
-def choose_flush(flushes: Sequence[Flush], databases: Collection[int], *, only_flushed: bool) -> Flush:
-    """The first of these flushes of one time that concerns `databases`, which may be empty for all.
+def combined(flushes: Sequence[Flush], databases: Collection[int]) -> tuple[Flush, list[str]]:
+    """One flush for those of the same time that concern `databases`, if any are given, and notes on it.
 
-    With `only_flushed`, raises CtlError if undoing it would leave another one's keys missing.
+    Their order is known only within a shard, so each shard is cut at its own first one.
     """
-    selected = set(databases) or {_OTHER_DATABASES, *(db for each in flushes for db in each.databases)}
-
-    def emptied(flush: Flush) -> set[int]:
-        return selected.intersection(flush.databases or selected)
-
-    first, *others = [each for each in flushes if emptied(each)] or flushes[:1]
-    for other in others if only_flushed else ():
-        if other.shards - first.shards or emptied(other) - emptied(first):
-            raise CtlError(
-                f"{_described(first)} and {_described(other)} have the same time",
-                "Undo them one database at a time, with --db N:N. Or leave out --before-flush, which loses "
-                "the writes between that time and the flushes.",
-            )
-    return first
+    chosen = [
+        each for each in flushes if not (databases and each.databases) or set(databases) & set(each.databases)
+    ]
+    if len(chosen) < 2:
+        return (chosen or flushes)[0], []
+    cuts, notes = {}, []
+    for shard in chosen[0].before.shards:
+        own = [each.cuts.get(shard.node_id) for each in chosen if each.slots & slots_of(shard.slots)]
+        known = [cut for cut in own if cut is not None]
+        if len(known) == len(own) and len({cut.replication_id for cut in known}) == 1:
+            cuts[shard.node_id] = min(known, key=lambda cut: cut.offset)
+        if len(set(own)) > 1:
+            notes = [
+                f"{len(chosen)} flushes have this time, and writes between them are not restored. With --db, "
+                "only the flushes of those databases count; without --at, only the latest one."
+            ]
+    has_all = not all(each.databases for each in chosen)
+    flush = Flush(
+        "FLUSHALL" if has_all else "FLUSHDB",
+        () if has_all else tuple(sorted({db for each in chosen for db in each.databases})),
+        chosen[0].before,
+        max(chosen, key=lambda each: each.after_ms or math.inf).after,
+        reduce(or_, (each.slots for each in chosen)),
+        shards={shard for each in chosen for shard in each.shards},
+        lost={shard for each in chosen for shard in each.lost},
+        cuts=cuts,
+        moved=reduce(or_, (each.moved for each in chosen)),
+    )
+    return flush, notes
 
 
 def moment_before(flush: Flush, nearby: Sequence[Flush], now_ms: int, *, only_flushed: bool) -> Moment:
@@ -128,7 +145,8 @@ def _limited(shard: ShardState, slots: SlotSet) -> ShardState:
 
 
 def _described(flush: Flush) -> str:
-    database = "".join(f" of database {db}" for db in flush.databases)
+    names = listed([f"database {db}" for db in flush.databases])
+    database = f" of {names}" if flush.databases else ""
     shards = f"{len(flush.shards)} of {count(flush.cluster_shard_count, 'shard')}"
     return f"the {flush.command}{database} at {format_time(flush.before_ms)} ({shards})"
 
@@ -163,7 +181,7 @@ def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:
     return [
         f"There is also {_described(each)}. "
         + (
-            "With that time, --at finds the first flush of the databases in --db."
+            "That time in --at undoes both, unless --db leaves one out."
             if each.before_ms == flush.before_ms
             else "To undo that one, give its time with --at."
         )

@@ -396,10 +396,39 @@ def test_flushes_of_the_same_time_are_told_apart_by_database(
     restore("--before-flush", "--at", time)
     assert (content(target), content(target, 1)) == ({"a": "0"}, {"a": "1"})
     undo = ("--before-flush", "--at", time, "--skip-existing")
-    assert "have the same time" in restore(*undo, into=source.cluster, status=1)
-    for databases in ("0:0", "1:1"):
-        restore(*undo, "--db", databases, into=source.cluster)
-    assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "0", "b": "between"}, {"a": "1"})
+    assert "writes between them are not restored" in restore(*undo, into=source.cluster)
+    assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "0"}, {"a": "1"})
+    restore(*undo, "--db", "0:0", into=source.cluster)
+    assert content(source.cluster) == {"a": "0", "b": "between"}
+
+
+@pytest.mark.parametrize("flushed_twice", ["a", "b"])
+def test_each_shard_is_cut_at_its_first_flush_of_a_time(
+    source: Source, restore: Restore, flushed_twice: str
+) -> None:
+    for key in "ab":
+        source.call("SET", key, 1)
+    time = source.now()
+    source.archiver.kill()
+    source.cluster.primary_of(flushed_twice).call("FLUSHDB")
+    source.everywhere("FLUSHALL")
+    source.archiver.start()
+    source.now()
+    restore("--before-flush", "--at", time, "--skip-existing", into=source.cluster)
+    assert content(source.cluster) == {"a": "1", "b": "1"}
+
+
+def test_the_flushes_of_a_transaction_are_undone_together(ctl: Any, source: Source, restore: Restore) -> None:
+    for db in (0, 1):
+        source.call("SET", "a", db, db=db)
+    source.now()
+    node = source.cluster.primary_of("a")
+    with Redis(node.host, node.port) as client:
+        client.pipeline().flushdb().select(1).flushdb().execute()
+    source.now()
+    assert "--db 0:0 --db 1:1" in ctl.json("history", str(source.archiver.folder), "--flushes")["restore"]
+    restore("--before-flush", "--skip-existing", into=source.cluster)
+    assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "0"}, {"a": "1"})
 
 
 def test_flushes_through_the_proxy_port(ctl: Any, tmp_path: Path, restore: Restore) -> None:
