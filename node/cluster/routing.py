@@ -11,6 +11,7 @@ Source: the Redis cluster specification, "MOVED redirection", "ASK redirection",
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection
 
 from gossip.core import Core
@@ -232,12 +233,11 @@ class Router:
         here = self._count_keys(client, command, keys, client.now_ms if self._core.record is None else 0)
         named = list(zip(key_databases(client, command, len(keys)), keys, strict=True))
         sent = [(db, key) for db, key in named if slot in self.in_doubt or (db.index, key) in self.in_flight]
-        if (
-            client.in_unit
-            and command.flags & Flag.WRITE
-            and any((db.index, key) in self.in_flight for db, key in named)
-        ):
-            return TRYAGAIN  # the script has not declared it, and so has not waited; its copy would stay
+        # A script has not waited for its undeclared keys. Even a read changes one if a field is due.
+        for db, key in sent if client.in_unit else ():
+            is_due = db.field_expiries.at.get(key, math.inf) <= client.now_ms
+            if (db.index, key) in self.in_flight and (command.flags & Flag.WRITE or is_due):
+                return TRYAGAIN
         if here == len(keys):
             # The copy of an expired key may outlive it, and a watch on one would not see it leave.
             due = named if command.name == b"WATCH" else sent

@@ -35,7 +35,7 @@ DatabaseKey = tuple[int, bytes]
 class KeysInFlight:
     """All of a node's keys in flight. `changed` holds the keys that were modified after they were sent.
 
-    `written` holds those whose last change was a write, rather than an expiry, an eviction or a flush.
+    `written` holds those of them that did not merely expire, or get evicted or flushed.
     """
 
     def __init__(self, context: NodeContext, *, watchers: list[Watcher]) -> None:
@@ -103,15 +103,14 @@ class KeysInFlight:
         return None
 
     def _noticed(self, changes: list[Change]) -> None:
-        for kind, _, key, index in changes:
+        for kind, event, key, index in changes:
             if kind is EventClass.DATABASE:
-                self.changed.update(each for each in self._waiting if each[0] == index)
-                self.written -= {each for each in self.written if each[0] == index}
+                keys = [each for each in self._waiting if each[0] == index]
+                self.changed.update(keys)
+                self.written.update(keys if event == b"swapdb" else ())
             elif (index, key) in self._waiting:
                 self.changed.add((index, key))
-                if kind in (EventClass.EXPIRED, EventClass.EVICTED):
-                    self.written.discard((index, key))
-                else:
+                if kind not in (EventClass.EXPIRED, EventClass.EVICTED):
                     self.written.add((index, key))
 
 

@@ -350,6 +350,7 @@ class KeyMigrator:
                 job.refusal = job.refusal or _DELETED  # a late deletion there could hit a newer value
             if value is None or not has_room:
                 return []
+            self.flight.written.discard((db.index, key))
             if hints is not None and isinstance(value, Hash) and (names := value.template()):
                 hints.add(exempted(TEMPLATE + names))
             payload = await in_slices(self._payload(job, key, value))

@@ -335,6 +335,17 @@ def test_a_conflict_is_reported_after_the_target_has_closed_an_idle_connection(
         source.call(*copy)
 
 
+def test_a_script_cannot_expire_a_field_in_flight(ends: tuple[Server, Server]) -> None:
+    source, target = ends
+    source.call("HSET", "{c}hash", "field", 1)
+    source.call("HPEXPIRE", "{c}hash", 10_000, "FIELDS", 1, "field")
+    due_s = source.call("HPEXPIRETIME", "{c}hash", "FIELDS", 1, "field")[0] / 1000
+    with in_flight(source, target, "{c}hash"):
+        wait_until(lambda: time.time() > due_s, "the field is due")
+        with pytest.raises(Error, match="undeclared keys"):
+            source.call("EVAL_RO", "return redis.call('HGET', '{c}hash', 'field')", 0)
+
+
 def test_a_script_cannot_delete_a_key_in_flight(ends: tuple[Server, Server]) -> None:
     """The target would bring it back."""
     source, target = ends

@@ -164,7 +164,13 @@ async def test_a_key_that_the_first_connection_may_have_delivered_is_no_conflict
     assert client.call("EXISTS", "k") == 1
 
 
-@pytest.mark.parametrize(("deletion", "reply"), [("DEL k", b"-ERR A key was deleted"), ("FLUSHALL", b"+OK")])
+@pytest.mark.parametrize(
+    ("deletion", "reply"),
+    [
+        *((each, b"-ERR A key was deleted") for each in ("DEL k", "PEXPIRE k 5", "SWAPDB 0 1")),
+        ("FLUSHALL", b"+OK"),
+    ],
+)
 async def test_a_key_that_a_script_deletes_in_flight_is_reported(
     moving_node: Node, client: Any, target: Any, new_client: Callable[[], Any], deletion: str, reply: bytes
 ) -> None:
@@ -173,6 +179,7 @@ async def test_a_key_that_a_script_deletes_in_flight_is_reported(
     conversation = await target.accept_selected()
     await conversation.request()
     new_client().call("EVAL", "redis.call(unpack(ARGV))", 0, *deletion.split())
+    moving_node.clock.now_ms += 10
     await conversation.say(b"+OK\r\n")
     assert (await _settled(client)).startswith(reply)
 
