@@ -101,7 +101,7 @@ def _restore_command(folder: Path, options: Mapping[str, Any]) -> str:
 
 
 async def _list_flushes(flushes: AsyncGenerator[Flush, None], printer: EventPrinter) -> str | None:
-    """Returns the options of `restore` that undo the flushes of the last time."""
+    """Returns the options of `restore` that undo the flushes of the last time, if one command can."""
     last: list[Flush] = []
     async with aclosing(flushes):
         async for flush in flushes:
@@ -109,16 +109,16 @@ async def _list_flushes(flushes: AsyncGenerator[Flush, None], printer: EventPrin
             if last and last[0].before_ms != flush.before_ms:
                 last.clear()
             last += [] if flush.is_lost else [flush]
-    return _undo_options(last) if last else None
+    kinds = {each.empties_databases or each.command for each in last}
+    return _undo_options(last) if len(kinds) == 1 else None
 
 
 def _undo_options(flushes: Sequence[Flush]) -> str:
-    options = ["--before-flush"] if all(each.empties_databases for each in flushes) else []
+    options = ["--before-flush"] if flushes[0].empties_databases else []
     options += [f"--at {format_time(flushes[0].before_ms)}"]
     if all(each.databases for each in flushes):
         options += [f"--db {db}:{db}" for db in sorted({db for each in flushes for db in each.databases})]
-    replaces = all(each.command == "SWAPDB" for each in flushes)
-    return " ".join([*options, "--replace" if replaces else "--skip-existing"])
+    return " ".join([*options, "--replace" if flushes[0].command == "SWAPDB" else "--skip-existing"])
 
 
 async def _list_changes(

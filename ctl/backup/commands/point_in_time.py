@@ -93,10 +93,13 @@ def rebuilt(
             at_ms = None if options["at"] is None else parse_time(options["at"], now_ms, archive.index)
             if not options["as_json"] and (line := understood("--at", options["at"], now_ms, archive.index)):
                 say(line, err=True)
+            # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
+            only_flushed = into.existing != "refuse"
             flush, notes = None, list[str]()
             if options["before_flush"]:
                 found = await find_flushes(archive, at_ms, replay.original_names)
-                flush, notes = combined(found, [db for db, _ in selection.databases])
+                databases = [db for db, _ in selection.databases]
+                flush, notes = combined(found, databases, only_flushed=only_flushed)
             time_ms = flush.before_ms if flush else at_ms
             assert time_ms is not None
             point = starting_point_for(archive.index, time_ms, now_ms)
@@ -109,8 +112,7 @@ def rebuilt(
                     notes = [*passed_over(backups, time_ms), *other_clusters(backups, source.nodes)]
                     notes += earlier_archives(folder)
                 return replace(source, notes=(*source.notes, *notes))
-            # Where nothing was flushed, a live cluster's keys were changed or deleted on purpose.
-            source = await rebuilder.before(flush, now_ms, only_flushed=into.existing != "refuse")
+            source = await rebuilder.before(flush, now_ms, only_flushed=only_flushed)
             notes += blind_spots(flush, archive.index, at_ms, now_ms)
             return replace(source, notes=(*source.notes, *notes))
 

@@ -68,13 +68,9 @@ async def find_flushes(
                 if not flush.empties_databases or flush.is_lost:
                     continue
                 if after_ms is None:
-                    cuts = set(flush.cuts.values())
-                    latest = [
-                        each
-                        for each in latest
-                        if each.before_ms == flush.before_ms and cuts & {*each.cuts.values()}
-                    ]
-                    latest.append(flush)
+                    tied = [each for each in latest if each.before_ms == flush.before_ms]
+                    if not any(map(flush.precedes, tied)):
+                        latest = [*filter(flush.shares_a_cut, tied), flush]
                 elif not first or flush.before_ms == first[0].before_ms:
                     first.append(flush)
                 elif flush.before_ms == after_ms:  # it is named exactly, while the earlier one only overlaps

@@ -42,6 +42,15 @@ class Flush:
     def empties_databases(self) -> bool:
         return self.command in ("FLUSHALL", "FLUSHDB")
 
+    def shares_a_cut(self, other: Flush) -> bool:
+        """Whether both are the same command or transaction on some shard."""
+        return not set(self.cuts.values()).isdisjoint(other.cuts.values())
+
+    def precedes(self, other: Flush) -> bool:
+        """Whether some shard is known to have run this one first."""
+        pairs = ((cut, other.cuts[node]) for node, cut in self.cuts.items() if node in other.cuts)
+        return any(own.replication_id == its.replication_id and own.offset < its.offset for own, its in pairs)
+
     @property
     def is_lost(self) -> bool:
         return self.lost == self.shards

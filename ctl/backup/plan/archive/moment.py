@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce
@@ -18,6 +19,7 @@ from ctl.text import count, listed, span
 from gossip.slots import SlotSet
 
 NEARBY_FLUSHES_MS = 600_000
+_OTHER_DATABASES = -1  # those that no FLUSHDB names
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,16 +67,21 @@ def skew_notes(manifest: Manifest) -> list[str]:
     ]
 
 
-def combined(flushes: Sequence[Flush], databases: Collection[int]) -> tuple[Flush, list[str]]:
+def combined(
+    flushes: Sequence[Flush], databases: Collection[int], *, only_flushed: bool
+) -> tuple[Flush, list[str]]:
     """One flush for those of the same time that concern `databases`, if any are given, and notes on it.
 
-    Their order is known only within a shard, so each shard is cut at its own first one.
+    Their order is known only within a shard, so each shard is cut at its own first one. With
+    `only_flushed`, raises CtlError if that flush would cover more than they do.
     """
     chosen = [
         each for each in flushes if not (databases and each.databases) or set(databases) & set(each.databases)
     ]
     if len(chosen) < 2:
         return (chosen or flushes)[0], []
+    if only_flushed:
+        _require_same_databases(chosen, databases)
     cuts, notes = {}, []
     for shard in chosen[0].before.shards:
         own = [each.cuts.get(shard.node_id) for each in chosen if each.slots & slots_of(shard.slots)]
@@ -99,6 +106,19 @@ def combined(flushes: Sequence[Flush], databases: Collection[int]) -> tuple[Flus
         moved=reduce(or_, (each.moved for each in chosen)),
     )
     return flush, notes
+
+
+def _require_same_databases(flushes: Sequence[Flush], databases: Collection[int]) -> None:
+    selected = set(databases) or {_OTHER_DATABASES, *(db for each in flushes for db in each.databases)}
+    by_shard = defaultdict[str, set[int]](set)
+    for flush in flushes:
+        for shard in flush.shards:
+            by_shard[shard] |= selected.intersection(flush.databases or selected)
+    if len(set(map(frozenset, by_shard.values()))) > 1:
+        raise CtlError(
+            f"the flushes at {format_time(flushes[0].before_ms)} emptied other databases on each shard",
+            "Undo them one database at a time, with --db N:N.",
+        )
 
 
 def moment_before(flush: Flush, nearby: Sequence[Flush], now_ms: int, *, only_flushed: bool) -> Moment:
@@ -171,11 +191,12 @@ def blind_spots(flush: Flush, index: ArchiveIndex, after_ms: int | None, now_ms:
 
 def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:
     """After two flushes in a row, the data before the second is rarely what the user wants."""
-    others = [
-        each
-        for each in nearby
-        if each.empties_databases and set(each.cuts.values()).isdisjoint(flush.cuts.values())
-    ]
+
+    def is_undone(other: Flush) -> bool:
+        is_covered = not flush.databases or set() < set(other.databases) <= set(flush.databases)
+        return is_covered and other.shares_a_cut(flush)
+
+    others = [each for each in nearby if each.empties_databases and not is_undone(each)]
     earlier = [each for each in others if each.before.time_ms <= flush.before.time_ms]
     later = others[len(earlier) :]
     return [

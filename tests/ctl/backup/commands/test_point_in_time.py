@@ -418,6 +418,25 @@ def test_each_shard_is_cut_at_its_first_flush_of_a_time(
     assert content(source.cluster) == {"a": "1", "b": "1"}
 
 
+def test_flushes_of_one_time_restore_no_database_that_was_not_flushed(
+    source: Source, restore: Restore
+) -> None:
+    for key, db in (("a", 0), ("a", 1), ("b", 0)):
+        source.call("SET", key, "old", db=db)
+    time = source.now()
+    source.archiver.kill()
+    call(source.cluster.primary_of("b"), "FLUSHDB")
+    call(source.cluster.primary_of("a"), "FLUSHDB", db=1)
+    source.call("SET", "a", "new")
+    source.archiver.start()
+    source.now()
+    undo = ("--before-flush", "--at", time, "--replace")
+    assert "one database at a time" in restore(*undo, into=source.cluster, status=1)
+    for databases in ("0:0", "1:1"):
+        restore(*undo, "--db", databases, into=source.cluster)
+    assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "new", "b": "old"}, {"a": "old"})
+
+
 def test_the_flushes_of_a_transaction_are_undone_together(ctl: Any, source: Source, restore: Restore) -> None:
     for db in (0, 1):
         source.call("SET", "a", db, db=db)
