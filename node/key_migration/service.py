@@ -350,10 +350,11 @@ class KeyMigrator:
                 job.refusal = job.refusal or _DELETED  # a late deletion there could hit a newer value
             if value is None or not has_room:
                 return []
-            self.flight.written.discard((db.index, key))
             if hints is not None and isinstance(value, Hash) and (names := value.template()):
                 hints.add(exempted(TEMPLATE + names))
             payload = await in_slices(self._payload(job, key, value))
+        if (db.index, key) not in self.flight.changed:  # the payload has all writes so far
+            self.flight.written.discard((db.index, key))
         options = b"$7\r\nREPLACE\r\n" if replace else b""
         ttl_ms = db.expiry(key) or 0
         is_absolute = ttl_ms > _FAR_MS

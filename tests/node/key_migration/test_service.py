@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
@@ -182,6 +182,28 @@ async def test_a_key_that_a_script_deletes_in_flight_is_reported(
     moving_node.clock.now_ms += 10
     await conversation.say(b"+OK\r\n")
     assert (await _settled(client)).startswith(reply)
+
+
+async def test_a_written_key_that_expires_while_it_is_encoded_again_is_reported(
+    moving_node: Node,
+    client: Any,
+    target: Any,
+    new_client: Callable[[], Any],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def expiring(*_: object) -> Iterator[None]:
+        moving_node.clock.now_ms += 10
+        assert new_client().call("EXISTS", "k") == 0
+        yield
+
+    client.call("RPUSH", "k", "taken", "left")
+    client.raw(*MOVE, "k", 0, 1000)
+    conversation = await target.accept_selected()
+    await conversation.request()
+    new_client().call("EVAL", "redis.call('LPOP', 'k') redis.call('PEXPIRE', 'k', 5)", 0)
+    monkeypatch.setattr("node.key_migration.service.dump_slices", expiring)
+    await conversation.say(b"+OK\r\n")
+    assert (await _settled(client)).startswith(b"-ERR A key was deleted")
 
 
 async def test_a_demoted_node_sends_no_key_again(
