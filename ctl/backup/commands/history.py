@@ -19,6 +19,7 @@ from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.key_history import key_changes
 from ctl.backup.plan.archive.flushes import Flush
 from ctl.backup.plan.archive.key_changes import KeyChange
+from ctl.backup.plan.archive.moment import empty_the_same_databases
 from ctl.backup.plan.archive.times import (
     TIME_FORMS,
     format_time,
@@ -110,7 +111,7 @@ async def _list_flushes(flushes: AsyncGenerator[Flush, None], printer: EventPrin
                 last.clear()
             last += [] if flush.is_lost else [flush]
     kinds = {each.empties_databases or each.command for each in last}
-    return _undo_options(last) if len(kinds) == 1 else None
+    return _undo_options(last) if len(kinds) == 1 and empty_the_same_databases(last) else None
 
 
 def _undo_options(flushes: Sequence[Flush]) -> str:

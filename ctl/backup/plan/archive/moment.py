@@ -80,8 +80,11 @@ def combined(
     ]
     if len(chosen) < 2:
         return (chosen or flushes)[0], []
-    if only_flushed:
-        _require_same_databases(chosen, databases)
+    if only_flushed and not empty_the_same_databases(chosen, databases):
+        raise CtlError(
+            f"at {format_time(chosen[0].before_ms)}, different databases were flushed on different shards",
+            "Undo them one database at a time, with --db N:N.",
+        )
     cuts, notes = {}, []
     for shard in chosen[0].before.shards:
         own = [each.cuts.get(shard.node_id) for each in chosen if each.slots & slots_of(shard.slots)]
@@ -108,17 +111,14 @@ def combined(
     return flush, notes
 
 
-def _require_same_databases(flushes: Sequence[Flush], databases: Collection[int]) -> None:
+def empty_the_same_databases(flushes: Sequence[Flush], databases: Collection[int] = ()) -> bool:
+    """Whether they do so on each of their shards. Only `databases` count, if any are given."""
     selected = set(databases) or {_OTHER_DATABASES, *(db for each in flushes for db in each.databases)}
     by_shard = defaultdict[str, set[int]](set)
     for flush in flushes:
         for shard in flush.shards:
             by_shard[shard] |= selected.intersection(flush.databases or selected)
-    if len(set(map(frozenset, by_shard.values()))) > 1:
-        raise CtlError(
-            f"the flushes at {format_time(flushes[0].before_ms)} emptied other databases on each shard",
-            "Undo them one database at a time, with --db N:N.",
-        )
+    return len(set(map(frozenset, by_shard.values()))) <= 1
 
 
 def moment_before(flush: Flush, nearby: Sequence[Flush], now_ms: int, *, only_flushed: bool) -> Moment:
@@ -194,6 +194,7 @@ def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:
 
     def is_undone(other: Flush) -> bool:
         is_covered = not flush.databases or set() < set(other.databases) <= set(flush.databases)
+        is_covered &= other.shards <= flush.shards and not other.precedes(flush)
         return is_covered and other.shares_a_cut(flush)
 
     others = [each for each in nearby if each.empties_databases and not is_undone(each)]

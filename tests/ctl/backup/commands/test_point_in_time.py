@@ -419,7 +419,7 @@ def test_each_shard_is_cut_at_its_first_flush_of_a_time(
 
 
 def test_flushes_of_one_time_restore_no_database_that_was_not_flushed(
-    source: Source, restore: Restore
+    ctl: Any, source: Source, restore: Restore
 ) -> None:
     for key, db in (("a", 0), ("a", 1), ("b", 0)):
         source.call("SET", key, "old", db=db)
@@ -431,10 +431,25 @@ def test_flushes_of_one_time_restore_no_database_that_was_not_flushed(
     source.archiver.start()
     source.now()
     undo = ("--before-flush", "--at", time, "--replace")
+    assert ctl.json("history", str(source.archiver.folder), "--flushes")["restore"] is None
     assert "one database at a time" in restore(*undo, into=source.cluster, status=1)
     for databases in ("0:0", "1:1"):
         restore(*undo, "--db", databases, into=source.cluster)
     assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "new", "b": "old"}, {"a": "old"})
+
+
+def test_a_flush_that_is_undone_only_in_part_is_named(source: Source, restore: Restore) -> None:
+    for key in "ab":
+        source.call("SET", key, 1)
+    source.now()
+    call(source.cluster.primary_of("b"), "FLUSHDB")
+    source.now()
+    node = source.cluster.primary_of("a")
+    with Redis(node.host, node.port) as client:
+        client.pipeline().flushdb().flushall().execute()
+    source.now()
+    said = restore("--before-flush", "--skip-existing", into=source.cluster)
+    assert "There is also the FLUSHDB of database 0" in said
 
 
 def test_the_flushes_of_a_transaction_are_undone_together(ctl: Any, source: Source, restore: Restore) -> None:
