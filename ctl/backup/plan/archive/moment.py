@@ -194,18 +194,24 @@ def _other_flushes(flush: Flush, nearby: Sequence[Flush]) -> list[str]:
 
     def is_undone(other: Flush) -> bool:
         is_covered = not flush.databases or set() < set(other.databases) <= set(flush.databases)
-        is_covered &= other.shards <= flush.shards and not other.precedes(flush)
+        is_covered &= not other.slots - flush.slots and not other.precedes(flush)
         return is_covered and other.shares_a_cut(flush)
 
-    others = [each for each in nearby if each.empties_databases and not is_undone(each)]
+    others = [each for each in nearby if each.empties_databases and not each.is_lost and not is_undone(each)]
     earlier = [each for each in others if each.before.time_ms <= flush.before.time_ms]
     later = others[len(earlier) :]
-    return [
+    named = (*earlier[-1:], *later[:1])
+    notes = [
         f"There is also {_described(each)}. "
         + (
             "That time in --at undoes both, unless --db leaves one out."
             if each.before_ms == flush.before_ms
             else "To undo that one, give its time with --at."
         )
-        for each in (*earlier[-1:], *later[:1])
+        for each in named
     ]
+    if len(others) > len(named):
+        notes.append(
+            "There are more flushes near that time; `ctl cluster history FOLDER --flushes` lists them."
+        )
+    return notes

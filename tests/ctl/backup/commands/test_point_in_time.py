@@ -450,6 +450,10 @@ def test_a_flush_that_is_undone_only_in_part_is_named(source: Source, restore: R
     source.now()
     said = restore("--before-flush", "--skip-existing", into=source.cluster)
     assert "There is also the FLUSHDB of database 0" in said
+    assert "There are more flushes" not in said
+    source.everywhere("FLUSHDB", db=1)
+    source.now()
+    assert "There are more flushes" in restore("--before-flush")
 
 
 def test_the_flushes_of_a_transaction_are_undone_together(ctl: Any, source: Source, restore: Restore) -> None:
