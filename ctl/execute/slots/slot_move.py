@@ -412,7 +412,8 @@ class KeyMover:
     async def _send_pipeline(
         self, route: MoveRoute, pipeline: Sequence[MigrateBatch], lane: int
     ) -> tuple[list[ReplyError], int]:
-        doubtful = [at for at, batch in enumerate(pipeline) if self._leftovers.in_doubt >= {*batch.slot_keys}]
+        in_doubt = self._leftovers.in_doubt
+        doubtful = [at for at, batch in enumerate(pipeline) if in_doubt and in_doubt >= {*batch.slot_keys}]
         replies = await self._exchange(route, pipeline, lane)
         busy = [at for at in doubtful if _is_busy(replies[at])]
         if busy and (replication_id := await self._replication_id(route.source)):
