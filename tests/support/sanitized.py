@@ -37,7 +37,9 @@ PYTHON = os.environ.get("SHOAL_PLAIN_PYTHON", sys.executable)  # without sanitiz
 
 LIBRARIES = {"thread": ["libtsan.so"], "address": ["libasan.so", "libubsan.so"]}
 OPTIONS = {
-    "TSAN_OPTIONS": "report_signal_unsafe=0 exitcode=0",
+    # gcc 12 takes the bytes before thread-local variables that lie 16 bytes into a page for their size,
+    # and dies of it. It need not know that size, since they come from malloc.
+    "TSAN_OPTIONS": "report_signal_unsafe=0 exitcode=0 intercept_tls_get_addr=0",
     # Python frees little at its end, and a node means to try more memory than there is. After an abort, the
     # node's own crash report names the command. Python allocates so often that deep stacks would be slow.
     "ASAN_OPTIONS": "detect_leaks=0 allocator_may_return_null=1 abort_on_error=1 malloc_context_size=8",
