@@ -193,6 +193,12 @@ def test_create_refuses_a_login_that_cannot_work(ctl: Any, watched: Any, options
         assert not list(each.directory.glob("*"))
 
 
+def test_create_refuses_an_undecodable_directory(ctl: Any, watched: Any, tmp_path: Path) -> None:
+    for each in (ctl, watched):
+        assert "name is not valid UTF-8" in each("create", "--dir", str(tmp_path / "new-\udcff"), status=2)
+        assert not list(tmp_path.glob("new-*"))
+
+
 def test_create_says_that_an_existing_cluster_gets_no_password(ctl: Any, create: Callable[..., int]) -> None:
     create(1, 0)
     said = ctl("create", "--if-missing", "--nodes", "1", "--replicas", "0", "--password", "late")

@@ -129,6 +129,29 @@ def test_writes_that_a_failover_loses_exist_only_before_it(follow: Follow) -> No
     assert not it.events("snapshot")
 
 
+def test_a_flush_that_a_failover_has_lost_is_not_offered(follow: Follow) -> None:
+    it = follow(replicas=1)
+    primary, replica = it.cluster.nodes
+    wait_for_replica(replica, primary)
+    replica.pause()
+    primary.call("CLIENT", "KILL", "TYPE", "replica")
+    primary.call("FLUSHDB")
+    it.archiver.moment()
+    primary.pause()
+    replica.resume()
+    take_over(replica)
+    it.write(replica)
+    it.archiver.moment()
+    replica.call("FLUSHALL")
+    it.archiver.moment()
+    [node] = it.target.nodes
+    node.call("FLUSHALL")
+    said = it.ctl("restore", str(it.archiver.folder), "--before-flush", "--addr", node.address, "--yes")
+    assert "FLUSHALL" in said
+    assert "FLUSHDB" not in said
+    assert [node.call("GET", key) for key in KEYS] == [b"2"] * len(KEYS)
+
+
 def test_missed_writes_are_a_gap_that_a_snapshot_closes(follow: Follow) -> None:
     it = follow(replicas=1)
     first, second = it.cluster.nodes
