@@ -1,4 +1,4 @@
-"""The shell's connections, and the settings (login, protocol, database) that they all share.
+"""The shell's connections, and the settings (login, protocol, database, fieldsets) that they all share.
 
 Unlike a `Client`, a connection reads RESP3 and waits for as long as a command blocks.
 """
@@ -31,8 +31,10 @@ SilenceHandler = Callable[[Address], Awaitable[None]]
 SETTINGS = frozenset(
     ["auth", "hello", "readonly", "readwrite", "select"]
     + [f"client|{name}" for name in ("no-evict", "no-touch", "setinfo", "setname")]
+    + [f"himport|{name}" for name in ("discard", "discardall", "prepare")]
 )
 """Commands that change the state of a connection."""
+_FIELDSET = "himport "
 _INCOMPLETE = object()
 _DRAIN_S = 0.05
 
@@ -169,6 +171,9 @@ class Pool:
     def remember(self, name: str, argv: Argv, connection: Connection) -> None:
         """Records a command of SETTINGS that has succeeded on `connection`."""
         changed = settings_in(name, argv)
+        if name == "himport|discardall":
+            fieldsets = (each for each in self.settings if each.startswith(_FIELDSET))
+            changed = {each: [argv[0], b"DISCARD", self.settings[each][2]] for each in fieldsets}
         self.settings |= changed
         connection.settings |= changed
 
@@ -250,15 +255,19 @@ class Pool:
         connection.on_silence = self._on_silence
 
     async def configure(self, connection: Connection, names: Sequence[str] | None = None) -> None:
-        """Applies the settings with these `names`, or all."""
+        """Applies the settings with these `names`, or all. A node may refuse a fieldset, and serve on."""
         for name in sorted(self.settings) if names is None else names:  # AUTH comes first
             if name == "readonly" and connection.proxied_by:  # a proxy port refuses it
                 continue
             if connection.settings.get(name) != (argv := self.settings[name]):
                 [reply] = await connection.call(argv)
-                if isinstance(reply, ReplyError):
+                if not isinstance(reply, ReplyError):
+                    connection.settings[name] = argv
+                elif not name.startswith(_FIELDSET):
                     raise reply
-                connection.settings[name] = argv
+                elif name in connection.settings:  # it still has the former fields
+                    await connection.aclose()
+                    raise reply
 
     async def disconnect(self) -> None:
         for connection in self._connections.values():
@@ -269,6 +278,8 @@ def settings_in(name: str, argv: Argv) -> dict[str, Argv]:
     """HELLO is split up, so that a later AUTH or CLIENT SETNAME replaces only its own part."""
     if name == "client|setinfo":
         return {f"{name} {argv[2].lower()!r}": argv}
+    if name in ("himport|discard", "himport|prepare"):
+        return {f"{_FIELDSET}{argv[2]!r}": argv}
     if name != "hello":
         return {"readonly" if name == "readwrite" else name: argv}
     settings = {"hello": argv[:2]} if len(argv) > 1 else {}

@@ -72,9 +72,7 @@ _COMMANDS = {
     _on_primaries(_union): "keys",
     _on_primaries(_random): "randomkey",
     _on_primaries(_MIN): "script|exists wait waitaof",
-    _on_primaries(_first): """
-        flushall flushdb function|delete function|flush function|load function|restore
-        himport|discard himport|discardall himport|prepare""",
+    _on_primaries(_first): "flushall flushdb function|delete function|flush function|load function|restore",
     _on_primaries(is_uniform=True): "function|kill script|kill",
     _on_primaries(): "info",
     _on_all_nodes(_union): "pubsub|channels pubsub|shardchannels",
@@ -87,7 +85,7 @@ _COMMANDS = {
 }
 _POLICIES = {name: policy for policy, names in _COMMANDS.items() for name in names.split()}
 _ON_ANY_NODE = BY_SLOT_NUMBER.union(
-    ["memory|usage", "ping"],
+    ["himport|discard", "himport|discardall", "himport|prepare", "memory|usage", "ping"],
     [f"client|{name}" for name in ["getname", "id", "info", "setinfo", "setname"]],
     [f"cluster|{name}" for name in ["info", "keyslot", "nodes", "replicas", "shards", "slaves", "slots"]],
 )

@@ -11,6 +11,7 @@ from shoal.testing import Cluster
 pytestmark = pytest.mark.extended
 
 TRANSACTION = "MULTI; INCR a; INCR b; EXEC"
+IMPORTS = "MULTI; HIMPORT SET {a}h s 1; HIMPORT SET {b}h s 2; EXEC; HGETALL {a}h; HIMPORT SET {b}h s 3"
 
 
 @pytest.fixture(scope="module")
@@ -46,6 +47,10 @@ def url(started):
         (f"WATCH a; UNWATCH; INCR a; {TRANSACTION}", 0),
         (f"WATCH a; MULTI; INCR a; CLIENT SETNAME me; EXEC; {TRANSACTION}", 0),
         (f"MGET a b; SELECT 1; {TRANSACTION}; GET a; SELECT 0", 0),
+        (f"HIMPORT PREPARE s x; {IMPORTS}; HIMPORT PREPARE s y; {IMPORTS}", 0),
+        (f"WATCH h; HIMPORT PREPARE s x; {IMPORTS}; HIMPORT DISCARD s; HIMPORT DISCARD s; {IMPORTS}", 1),
+        (f"HIMPORT PREPARE s x; HIMPORT PREPARE t y; {IMPORTS}; HIMPORT DISCARDALL; {IMPORTS}", 1),
+        ("MULTI; HIMPORT PREPARE s x; EXEC; HIMPORT SET {a}h s 1; HIMPORT SET {b}h s 2", 0),
         ("JSON.SET x $ 1; JSON.SET z $ 2; JSON.MGET x z $", 0),
     ],
 )
@@ -59,6 +64,27 @@ def test_settings_carry_over(shell, url):
     script = "READONLY; HELLO 3 AUTH app pw; WATCH a; MULTI; HGETALL a; INCR b; EXEC"
     replies = shell.replies(url, f"{script}; MULTI; DEL a; DEL b; DEL c; EXEC", status=1)
     assert replies[6:] == [[{"f": "v"}, 1], "OK", "QUEUED", "QUEUED", "-NOPERM", "-EXECABORT"]
+
+
+def test_fieldsets_outlast_their_connections(piped, url, started):
+    ask = piped(url)
+    assert ask("HIMPORT PREPARE s x") == ["OK"]
+    for node in started.nodes:
+        node.call("CLIENT", "KILL", "TYPE", "normal")
+    assert ask("HIMPORT SET a s 1;HIMPORT SET b s 2;HGETALL b") == ["OK", "OK", ["x", "2"]]
+
+
+def test_a_node_that_refuses_a_fieldset_serves_on_without_its_former_fields(piped, url, started):
+    ask = piped(url)
+    assert ask("HIMPORT PREPARE s x;HIMPORT SET a s 1;HIMPORT SET b s 1;HIMPORT PREPARE s y") == ["OK"] * 4
+    for node in started.nodes:
+        node.call("ACL", "SETUSER", "default", "-himport|prepare")
+    try:
+        assert ask("HIMPORT SET a s 2;HIMPORT SET b s 2").count("OK") == 1
+        assert sorted(ask("HGETALL a;HGETALL b")) == [["x", "1"], ["y", "2"]]
+    finally:
+        for node in started.nodes:
+            node.call("ACL", "SETUSER", "default", "+@all")
 
 
 def test_a_shard_that_refuses_its_part_stops_all_of_mset(shell, url, started):
