@@ -42,6 +42,11 @@ cdef inline timespec time_of_day() noexcept nogil:
     return now
 
 
+cdef inline int64_t wall_ms() noexcept nogil:
+    cdef timespec now = time_of_day()
+    return <int64_t> now.tv_sec * 1000 + now.tv_nsec // 1000000
+
+
 cdef class Clock:
     cdef public int64_t now_ms
     cdef readonly int64_t stepped_ms  # the sum of the wall clock's steps: Unix time minus steady time

@@ -20,6 +20,7 @@ from libc.string cimport strlen
 
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport list_item, list_len, raise_pending
+from node.base.clock cimport wall_ms
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, is_parallel, worker_count
 from node.base.state cimport DURABLE, IMPORT_MODE, MAXMEMORY, SNAPSHOTTING
 from node.base.unit_time cimport freeze_time, thaw_time
@@ -442,6 +443,7 @@ cdef class Dispatcher(CallStack):
         """Runs a prepared request that has passed its checks, and applies its changes. Returns whether there were any."""
         cdef size_t start = call.out_bytes, end = call.reply_end()
         cdef bint has_failed, has_changed, is_observed = not call.client.is_loader
+        cdef bint may_take_long = call.argc > call.command.short_args and is_observed and not call.client.in_unit
         cdef int64_t start_ns = self.observers.begin(call) if is_observed else 0
         if call.command.runs_script and is_observed and list_len(self.observers.monitors):
             self.observers.feed_monitors(call)  # before its commands
@@ -490,6 +492,9 @@ cdef class Dispatcher(CallStack):
             note_shown(self.effects.guard, call)
         if call.client.tracked is not None and call.command.reads_keys and call.client.tracked.tracks_reads():
             self.effects.invalidation.remember(call)
+        if may_take_long and wall_ms() != peek_int64(&self._clock.now_ms):
+            ensure_node_lock()
+            self._clock.refresh()  # the rest of the pipeline must not count its times to live from before a slow command
         return has_changed
 
     cdef inline bint _has_removals(self) noexcept nogil:

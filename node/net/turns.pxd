@@ -3,7 +3,6 @@
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t
 
-from node.base.clock cimport time_of_day, timespec
 from node.base.platform cimport Alarm
 from node.client.client cimport Client
 from node.client.held cimport ReplyBatch
@@ -78,8 +77,3 @@ cdef class Turns(Connections):
     cdef bint _flush_next(self, Queue* clients) except -1 nogil
     cdef inline int _flush(self, void* client) except -1 nogil
     cdef int _flush_pushes(self, Turns loop) except -1 nogil
-
-
-cdef inline int64_t wall_ms() noexcept nogil:
-    cdef timespec time = time_of_day()
-    return <int64_t> time.tv_sec * 1000 + time.tv_nsec // MS

@@ -24,7 +24,7 @@ from libc.stdlib cimport free
 from libc.string cimport strerror
 
 from node.base.borrowed cimport is_instance, list_item, list_len, raise_pending, set_len
-from node.base.clock cimport Clock, now_ns
+from node.base.clock cimport Clock, now_ns, wall_ms
 from node.base.parallel cimport add_count, assert_node_locked, ensure_node_lock, give_node_lock, is_parallel, take_node_lock
 from node.base.platform cimport close_alarm, create_alarm, reset_alarm, ring_alarm
 from node.client.client cimport MUTED, READABLE

@@ -16,12 +16,12 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint32_t
 
 from node.base.borrowed cimport is_instance, list_item, list_len, set_len
-from node.base.clock cimport now_ns
+from node.base.clock cimport now_ns, wall_ms
 from node.base.parallel cimport become_worker, give_node_lock, take_node_lock, worker_count
 from node.client.client cimport Client, ClientLoad
 from node.engine.core.memory cimport is_exhausted
 from node.net.system cimport epoll_wait
-from node.net.turns cimport EVENTS_MAX, HOOKS_MS, SLICE_NS, WORKERS_HOOKS_MS, Turns, wall_ms
+from node.net.turns cimport EVENTS_MAX, HOOKS_MS, SLICE_NS, WORKERS_HOOKS_MS, Turns
 from node.workers.exclusion cimport IDLE, PAUSED, end_work, must_stop, resume_work, set_activity, statuses, stop_for_main
 from node.workers.slot_locks cimport SlotLocks
 
