@@ -26,6 +26,7 @@ cdef struct Transaction:  # the requests queued since MULTI
     size_t size_bytes  # of all arguments
     int any_flags, all_flags  # that at least one request has; that all have
     bint has_script
+    bint has_undeclared_script  # one that may write, but has no flags to say so
     int slot  # of the first key, in a cluster; NO_SLOT: none
     bint is_cross_slot
     bint ignores_watch  # it only frames one command of a proxy's client, whose WATCH goes on

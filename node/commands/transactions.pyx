@@ -91,11 +91,13 @@ cdef int _run_as_unit(Dispatcher dispatcher, Call call, const Transaction* trans
     cdef size_t offset = call.reply_end()
     cdef bint is_answered = False
     dispatcher.log.granted_bytes = transaction.encoded.copied.capacity  # checked when it was queued
+    call.client.in_reserved_unit = transaction.was_reserved
     try:
         _run_all(dispatcher, call, transaction)
         is_answered = call.client.reply_mode == ON
         return 0
     finally:
+        call.client.in_reserved_unit = False
         if not is_answered:
             _cancel_counts(call, offset)
         dispatcher.observers.end_run(call)

@@ -237,7 +237,9 @@ cdef class Checks:
         if call.command.identity not in (EXEC, RESERVE) or transaction == NULL:
             return flags
         if call.command.identity == RESERVE:
-            return transaction.any_flags & (WRITE | DENYOOM) | MAY_REPLICATE if reserves_for_writing(call) else READONLY
+            # Once such a script is refused a write, the other parts have run.
+            flags = WRITE | DENYOOM if transaction.has_undeclared_script else transaction.any_flags & (WRITE | DENYOOM)
+            return flags | MAY_REPLICATE if reserves_for_writing(call) else READONLY
         flags = flags & ~of_all | transaction.all_flags & (flags & of_all | PUBSUB) | transaction.any_flags & (MAY_WRITE | DENYOOM)
         return flags if flags & WRITE else flags | READONLY
 

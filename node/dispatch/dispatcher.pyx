@@ -418,6 +418,7 @@ cdef class Dispatcher(CallStack):
         transaction.any_flags |= flags
         transaction.all_flags &= flags
         transaction.has_script |= call.command.runs_script
+        transaction.has_undeclared_script |= call.command.runs_script and flags & MAY_REPLICATE != 0
         for arg in range(call.argc):
             transaction.size_bytes += call.sizes[arg]
         if call.key_count != NOT_LOCATED and call.slot != NO_SLOT:

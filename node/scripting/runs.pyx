@@ -72,7 +72,7 @@ cdef class ScriptCalls(Commands):
 
     cpdef int check(self, Run run, bint read_only) except -1:
         """Checks that `run` may start; `read_only` is set for the _RO commands. Raises CommandError."""
-        cdef int state = 0 if run.client.from_primary else self._state.flags
+        cdef int state = 0 if run.client.from_primary or run.client.in_reserved_unit else self._state.flags
         if run.flags != UNDECLARED:
             if run.flags & NO_CLUSTER and self._dispatcher.checks.is_clustered and run.client.db.only_slot < 0:
                 raise CommandError(b"ERR Can not run script on cluster, 'no-cluster' flag is set.")
@@ -222,7 +222,7 @@ cdef class ScriptCalls(Commands):
             return 0
         if state & IS_STALE and not flags & STALE:
             return call.reply_error(b"ERR Can not execute the command on a stale replica")
-        if state and flags & WRITE and not run.wrote:
+        if state and flags & WRITE and not (run.wrote or run.client.in_reserved_unit):
             if self._dispatcher.checks.check_state(call, flags) == REJECTED:
                 return 0
             if run.is_full and flags & DENYOOM:

@@ -149,6 +149,40 @@ def test_a_refusal_by_one_owner_runs_nothing(cluster, owner, name, error):
     assert client.ask("EXISTS", *KEYS) == 0
 
 
+SCRIPTED = transaction(*[("EVAL", "return redis.call('INCR', KEYS[1])", 1, key) for key in KEYS])
+
+
+@pytest.mark.parametrize(("name", "error"), [("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")])
+def test_a_script_without_flags_counts_as_a_write(cluster, name, error):
+    client = cluster.connect(3)
+    cluster.admins[0].ask("CONFIG", "SET", name, 5)
+    written = client.pipeline(*SCRIPTED)[-1]
+    read = client.pipeline(*transaction("INCR a", ("EVAL_RO", "return 7", 1, "b"), "PUBLISH b x"))[-1]
+    cluster.admins[0].ask("CONFIG", "SET", name, 0)
+    assert written.startswith(f"{ABORTED}: {error}")
+    assert read == [1, 7, 0]
+    assert client.ask("EXISTS", "b", "c") == 0
+
+
+@pytest.mark.parametrize("shebang", ["", "#!lua\n"])
+def test_a_reserved_script_runs_although_its_shard_loses_its_replicas(start_cluster, shebang):
+    cluster = start_cluster(*ON)
+    script = f"{shebang}return redis.call('INCR', KEYS[1])"
+    client, owner = cluster.connect(0), cluster.admins[1]
+    client.pipeline(*INCREMENTS)
+    assert owner.ask("WAIT", 1, 0) == 1
+    owner.ask("CONFIG", "SET", "min-replicas-to-write", 1)
+    before = calls(owner, "_reserve")
+    client.pipeline(*transaction("INCR a", ("EVAL", script, 1, "c"))[:-1])
+    cluster.nodes[2].pause()
+    client.post(("EXEC",))
+    wait_until(lambda: calls(owner, "_reserve") > before)
+    cluster.nodes[3].kill()
+    wait_until(lambda: str(owner.ask("SET", "k", 1)).startswith("-NOREPLICAS"))
+    cluster.nodes[2].resume()
+    assert client.next() == [2, 2]
+
+
 def test_permissions_are_checked_before_anything_runs(cluster):
     for admin in cluster.admins:
         admin.ask("ACL", "SETUSER", "teller", "reset", "on", ">pw", "~*", "+multi", "+exec", "+incr")
