@@ -114,9 +114,10 @@ class RetryingSender:
                 return SlotReply(not_served(slot_request.slot, refusal))
             refusal, redirects = None, 0
 
-    def lease_ms(self) -> int:
+    def lease_ms(self, wanted_ms: int = 0) -> int:
         """How long another node may keep a reservation."""
-        return max(self._config[directives.CLUSTER_PROXY_TIMEOUT] // LEASES_PER_TIMEOUT, LEASE_MS_MIN)
+        timeout_ms = self._config[directives.CLUSTER_PROXY_TIMEOUT]
+        return max(timeout_ms // LEASES_PER_TIMEOUT, min(wanted_ms, timeout_ms), LEASE_MS_MIN)
 
     def retry_budget(self) -> RetryBudget:
         """Returns the retry budget for a new request."""

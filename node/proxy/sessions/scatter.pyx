@@ -37,6 +37,7 @@ cdef bytes _IN_PART = (
     b"-UNCONFIRMED A node failed while this request ran on several shards. "
     b"Some parts may have been executed, and none was repeated.\r\n"
 )
+cdef bytes _IN_USE = b"-TRYAGAIN Some keys were in use for longer than cluster-proxy-timeout, so nothing was done\r\n"
 cdef bytes _KEPT_LEASE = b"%d" % KEPT_LEASE_MS
 cdef bytes _OTHERS_CHANGED = b" (but some of the keys were changed)\r\n"
 cdef bytes _FOREIGN_OWNER = (
@@ -275,7 +276,9 @@ cdef class Scatter:
     def _reserve(self, list parts):
         """Reserves all parts, with at least half of each lease left, or none. Returns which."""
         cdef Part part
-        cdef int64_t lease_ms = self._session.sender.lease_ms() + self._pieces._text.size // BYTES_PER_LEASE_MS, since_ns = now_ns()
+        cdef int64_t began_ns = now_ns(), since_ns = began_ns
+        cdef int64_t lease_ms = self._session.sender.lease_ms(self._session.wanted_lease_ms)
+        lease_ms += self._pieces._text.size // BYTES_PER_LEASE_MS
         cdef list reserve = [self._requests.reserve, b"WRITE" if self._is_write else b"READ", b"%d" % lease_ms]
         cdef Reserving attempt = self._reserving(parts, reserve, False)
         yield attempt
@@ -285,11 +288,24 @@ cdef class Scatter:
             since_ns = now_ns()
             for part, replies in zip(parts, (yield [(part.link, part.encode_keys(reserve), 1) for part in parts])):
                 if _has_failed(replies):
+                    if not self._lengthen_lease((since_ns - began_ns) // NS_PER_MS):
+                        attempt.release()
+                        raise PartFailedError(_IN_USE)
                     return (yield from self._give_up(attempt, part, None))
         for part in parts:
             if part.link.closing:
                 return (yield from self._give_up(attempt, part, None))
+        self._session.wanted_lease_ms = 0
         return True
+
+    cdef bint _lengthen_lease(self, int64_t waited_ms) except -1:
+        """A lease has ended while a later part waited, and would do so again behind a long queue. False if none is long enough.
+
+        Renewing leases during the wait would instead let a node that hangs hold up the slots of others.
+        """
+        cdef int64_t shorter_ms = min(self._session.wanted_lease_ms, waited_ms)
+        self._session.wanted_lease_ms = 2 * waited_ms
+        return self._session.sender.lease_ms(shorter_ms) >= shorter_ms  # else it had the longest lease, and waited for longer
 
     def _give_up(self, Reserving attempt, Part failed, list replies):
         """Releases the reservations. `replies` without an error mean that a watched key has changed."""

@@ -5,13 +5,14 @@ from __future__ import annotations
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
 from waiting import wait_until
 
 from .conftest import running
-from .test_transactions import INCREMENTS, KEYS, ON, calls, in_order, transaction
+from .test_transactions import ABORTED, INCREMENTS, KEYS, ON, calls, in_order, transaction
 
 pytestmark = pytest.mark.extended
 
@@ -35,24 +36,71 @@ def test_later_owners_are_released_while_an_earlier_one_waits(cluster):
     assert sorted([client.next() for _ in INCREMENTS][-1]) == [1, 11, 11]
 
 
-def test_owners_are_asked_in_order_for_a_while_after_three_conflicts(cluster):
+def reservations_at_the_last_owner(cluster, client, *, is_released):
     first, _, last = (cluster.admins[number] for number in in_order(cluster))
-    client = cluster.connect(3, *INCREMENTS)
+    reserved, discarded = calls(last, "_reserve"), calls(last, "discard")
+    first.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    client.post(*INCREMENTS)
+    wait_until(lambda: first.info("clients")["blocked_clients"] == "1")
+    wait_until(lambda: calls(last, "discard") == discarded + is_released)
+    first.ask("CLIENT", "UNPAUSE")
+    assert len([client.next() for _ in INCREMENTS][-1]) == 3
+    return calls(last, "_reserve") - reserved
 
-    def reservations_at_the_last_owner(*, is_released):
-        reserved, discarded = calls(last, "_reserve"), calls(last, "discard")
-        first.ask("CLIENT", "PAUSE", 600_000, "WRITE")
-        client.post(*INCREMENTS)
-        wait_until(lambda: first.info("clients")["blocked_clients"] == "1")
-        wait_until(lambda: calls(last, "discard") == discarded + is_released)
-        first.ask("CLIENT", "UNPAUSE")
-        assert len([client.next() for _ in INCREMENTS][-1]) == 3
-        return calls(last, "_reserve") - reserved
 
-    assert [reservations_at_the_last_owner(is_released=True) for _ in range(3)] == [2, 2, 2]
-    assert reservations_at_the_last_owner(is_released=False) == 1
+def test_owners_are_asked_in_order_for_a_while_after_three_conflicts(cluster):
+    client = cluster.connect(3, *INCREMENTS * 20)
+    reservations = partial(reservations_at_the_last_owner, cluster, client)
+    assert [reservations(is_released=True) for _ in range(3)] == [2, 2, 2]
+    assert reservations(is_released=False) == 1
+    assert reservations_at_the_last_owner(cluster, cluster.connect(3), is_released=True) == 2
     client.pipeline(*INCREMENTS * 50)
-    assert reservations_at_the_last_owner(is_released=True) == 2
+    assert reservations(is_released=True) == 2
+
+
+def test_new_clients_learn_of_conflicts_together(start_cluster):
+    cluster = start_cluster(*ON)
+    cluster.connect(3, *INCREMENTS)
+    counts = [
+        reservations_at_the_last_owner(cluster, cluster.connect(3), is_released=number < 3)
+        for number in range(4)
+    ]
+    assert counts == [2, 2, 2, 1]
+
+
+def delay_twice(cluster, first_s, second_s):
+    """Returns the reply to a transaction that waits twice at the last owner, as in a hot key's queue."""
+    order = in_order(cluster)
+    last, client = cluster.admins[order[2]], cluster.connect(3, *INCREMENTS)
+
+    def keep_waiting(seconds):
+        wait_until(lambda: last.info("clients")["blocked_clients"] == "1")
+        until_s = time.monotonic() + seconds
+        wait_until(lambda: time.monotonic() > until_s)
+
+    last.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    client.post(*INCREMENTS)
+    keep_waiting(first_s)
+    cluster.nodes[order[0]].pause()  # so that the next attempt begins only after the next pause
+    last.ask("CLIENT", "UNPAUSE")
+    wait_until(lambda: last.info("clients")["blocked_clients"] == "0")
+    last.ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    cluster.nodes[order[0]].resume()
+    keep_waiting(second_s)
+    last.ask("CLIENT", "UNPAUSE")
+    return [client.next() for _ in INCREMENTS][-1]
+
+
+def test_a_lease_grows_to_outlast_the_wait_for_a_later_owner(start_cluster):
+    cluster = start_cluster(*ON, "--cluster-proxy-timeout", "10000")  # so the usual lease is 1 s
+    assert delay_twice(cluster, 5, 1.5) == [2, 2, 2]
+    assert calls(cluster.admins[in_order(cluster)[0]], "multi") == 3, "one to connect, and two attempts"
+
+
+def test_a_transaction_fails_if_no_lease_is_long_enough(start_cluster):
+    cluster = start_cluster(*ON, "--cluster-proxy-timeout", "2000")
+    assert delay_twice(cluster, 3, 4).startswith(f"{ABORTED}: TRYAGAIN")
+    assert cluster.connect(3).ask("MGET", *KEYS) == [b"1"] * 3
 
 
 def begin_read(cluster, client, owner):
