@@ -26,6 +26,7 @@ def wire_routes(services: Services) -> None:
         return
     cluster.on_routes_changed.append(partial(_follow_routes, services, cluster))
     services.replication.on_demoted.append(partial(_end_lost_waits, services.blocking, cluster.router))
+    services.replication.on_demoted.append(services.tracking.demoted)
     for database in services.databases:
         database.on_slots_replaced.append(services.tracking.slots_replaced)
     unsharded = SlotSet(database.only_slot for database in services.databases if database.is_unsharded)

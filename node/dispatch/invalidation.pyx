@@ -141,10 +141,13 @@ cdef class Invalidation:
         """Invalidates all keys: a database was flushed or swapped, or another data set was loaded."""
         self.keys.clear()
         for client in self.clients:
-            if client.proxy is None or client.proxy.tracker is None:
-                self._notify(client, ALL_KEYS)
-            else:
-                client.proxy.tracker.flushed()
+            _empty_cache(self, client)
+
+    def invalidate_proxied(self):
+        """Invalidates all keys of proxy ports' clients: their next reads go to a primary that this node may not hear."""
+        for client in self.clients:
+            if client.proxy is not None or client.origin_id:
+                _empty_cache(self, client)
 
     cdef void _notify(self, Client client, size_t count) noexcept nogil:
         """Sends the `count` keys in `_names` to a client or to its redirect target."""
@@ -255,6 +258,14 @@ cdef class Invalidation:
                 append_bulk(&self._names, key_of(records[at]), key_bytes(records[at]))
                 encoded += 1
         return encoded
+
+
+cdef int _empty_cache(Invalidation invalidation, Client client) except -1:
+    if client.proxy is None or client.proxy.tracker is None:
+        invalidation._notify(client, ALL_KEYS)
+    else:
+        client.proxy.tracker.flushed()
+    return 0
 
 
 cdef void _encode_message(Invalidation invalidation, size_t count, bint is_push) noexcept nogil:

@@ -182,6 +182,9 @@ class Tracking:
             if self.invalidation.count_prefixes():
                 self._later(self.invalidation.invalidate_broadcasts)
 
+    def demoted(self) -> None:
+        self._later(self.invalidation.invalidate_proxied)
+
     def _check_soon(self) -> None:
         """A scan that is under way ends first: a long reshard would otherwise restart it for ever."""
         if not self._is_check_due and self._cursor is None:

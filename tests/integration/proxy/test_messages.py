@@ -228,6 +228,15 @@ def test_a_broadcasting_client_hears_every_shard(cluster):
         assert reader.next() == [b"invalidate", [key]]
 
 
+def test_the_cache_is_emptied_when_a_primary_steps_down(start_cluster):
+    """As a replica it would invalidate nothing while it cannot reach its successor."""
+    cluster = start_cluster()
+    readers = [cluster.connect(at, ("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "c")) for at in (0, 1)]
+    cluster.admins[1].ask("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong")
+    assert cluster.admins[3].ask("CLUSTER", "FAILOVER") == b"OK"
+    assert [reader.next() for reader in readers] == [[b"invalidate", None]] * 2
+
+
 def test_the_cache_is_emptied_when_a_link_is_lost(cluster):
     reader = cluster.connect(0, ("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "a"))
     cluster.admins[2].ask("CLIENT", "KILL", "TYPE", "normal")
