@@ -19,11 +19,13 @@ cdef int himport_discardall(Call call) except -1 with gil:
 
 
 OF_HASHES = {"group": "hash", "categories": ["hash"], "since": "8.10.0"}
+# A proxy port forwards HIMPORT SET even while its node is full or has no data. That must not find former fields.
+OF_CONNECTION = NOSCRIPT | LOADING | STALE
 
 container(b"HIMPORT", summary="Creates hashes that have the same fields, without repeating their names.", **OF_HASHES)
 compiled(
     server_handler(prepare), b"HIMPORT|PREPARE", "Names a list of fields, for HIMPORT SET on this connection.",
-    arity=-4, flags=DENYOOM | NOSCRIPT, complexity="O(N), N: fields", needs=Fieldsets, route=Route.HERE,
+    arity=-4, flags=OF_CONNECTION, complexity="O(N), N: fields", needs=Fieldsets, route=Route.HERE,
     tips=["request_policy:all_shards"], **OF_HASHES,
 )
 compiled(
@@ -33,11 +35,12 @@ compiled(
 )
 compiled(
     server_handler(himport_discard), b"HIMPORT|DISCARD", "Forgets a fieldset of this connection; returns whether it existed.",
-    arity=3, flags=NOSCRIPT, complexity="O(1)", needs=Fieldsets, route=Route.HERE, tips=["request_policy:all_shards"], **OF_HASHES,
+    arity=3, flags=OF_CONNECTION, complexity="O(1)", needs=Fieldsets, route=Route.HERE,
+    tips=["request_policy:all_shards"], **OF_HASHES,
 )
 compiled(
     server_handler(himport_discardall), b"HIMPORT|DISCARDALL", "Forgets all fieldsets of this connection, and returns their number.",
-    arity=2, flags=NOSCRIPT, complexity="O(N), N: fieldsets", needs=Fieldsets, route=Route.HERE,
+    arity=2, flags=OF_CONNECTION, complexity="O(N), N: fieldsets", needs=Fieldsets, route=Route.HERE,
     tips=["request_policy:all_shards"], **OF_HASHES,
 )
 

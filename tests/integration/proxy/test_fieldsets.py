@@ -38,6 +38,22 @@ def test_a_fieldset_outlasts_links_and_owners(cluster, at):
     assert client.pipeline(("RESET",), ("HIMPORT", "SET", "c", "s", 1, 2))[1] == "-ERR no such fieldset"
 
 
+def test_a_node_that_is_full_or_stale_prepares_fields_for_other_owners(start_cluster):
+    cluster = start_cluster()
+    cluster.admins[0].ask("CONFIG", "SET", "maxmemory", 1)
+    cluster.admins[3].ask("CONFIG", "SET", "replica-serve-stale-data", "no", "masterauth", "wrong")
+    cluster.admins[3].ask("CONFIG", "SET", "masteruser", "nobody")
+    cluster.admins[3].ask("CLIENT", "KILL", "TYPE", "master")
+    for at in (0, 3):
+        replies = cluster.connect(at).pipeline(
+            PREPARE,
+            ("HIMPORT", "SET", "a", "s", 1, 2),
+            ("HIMPORT", "DISCARD", "s"),
+            ("HIMPORT", "DISCARDALL"),
+        )
+        assert replies == [b"OK", b"OK", 1, 0]
+
+
 def test_a_request_that_waits_for_a_pause_keeps_its_fields(cluster, at):
     client, owner = cluster.connect(at, PREPARE), cluster.admins[1]
     owner.ask("CLIENT", "PAUSE", 60_000, "WRITE")
