@@ -6,7 +6,7 @@ the routes have changed since the earlier ones left. So does one without a slot,
 which may change what links the client needs, or depend on all that came before.
 """
 
-from libc.string cimport memset, strlen
+from libc.string cimport memset, strcmp, strlen
 
 from node.base.atomics cimport peek_int
 from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len
@@ -167,7 +167,7 @@ cdef class Routing(ReplyOrder):
         return 0
 
     cdef int _route(self, Call call, int slot) except -1 nogil:
-        cdef bint is_served = self._is_served(slot), blocks = call.command.flags & BLOCKING
+        cdef bint is_served = self._is_served(slot), blocks = _may_block(call)
         if blocks and self.has_hung_up and call.command.flags & WRITE:
             return self._drop_rest()
         if is_served and not peek_int(&self.awaited):
@@ -302,7 +302,7 @@ cdef class Routing(ReplyOrder):
         cdef const Transaction* transaction = self.client.transaction
         cdef Sent* sent = new_sent()
         cdef size_t end, run = 0
-        sent.is_write, sent.blocks = _is_write(call), call.command.flags & BLOCKING
+        sent.is_write, sent.blocks = _is_write(call), _may_block(call)
         if _skips_tracking(self.client) and not call.command.flags & WRITE:
             append(&sent.request, bytes_data(self._untracked), bytes_len(self._untracked))
             sent.reply_count = 1
@@ -358,6 +358,20 @@ cdef inline bint _is_write(Call call) noexcept nogil:
     if transaction != NULL:
         return transaction.has_script or transaction.any_flags & (WRITE | MAY_REPLICATE)
     return call.command.flags & (WRITE | MAY_REPLICATE) or (call.command.runs_script and not call.command.flags & READONLY)
+
+
+cdef inline bint _may_block(Call call) noexcept nogil:
+    """Reads of streams and time series block only if they are asked to."""
+    cdef const char* name = bytes_data(call.command.name)
+    cdef int arg
+    if not call.command.flags & BLOCKING:
+        return False
+    if strcmp(name, b"XREAD") and strcmp(name, b"XREADGROUP") and strcmp(name, b"TS.READ"):
+        return True
+    for arg in range(1, call.argc):
+        if call.arg_is(arg, b"block"):
+            return True
+    return False
 
 
 cdef inline int _slot_of(Call call) noexcept nogil:

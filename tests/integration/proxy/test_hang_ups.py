@@ -18,6 +18,12 @@ WRITES = {
     "transaction": lambda key: [("MULTI",), ("SET", key, 1), ("EXEC",)],
     "watched": lambda key: [("WATCH", key), ("MULTI",), ("SET", key, 1), ("EXEC",)],
     "after a query": lambda key: [("FT._LIST",), ("SET", key, 1)],
+    "after reads that could block": lambda key: [
+        ("XREAD", "STREAMS", "c", 0),
+        ("XREADGROUP", "GROUP", "g", "me", "STREAMS", "c", ">"),
+        ("TS.READ", "c", 0),
+        ("SET", key, 1),
+    ],
     "split": lambda key: [("MSET", key, 1, "other", 1), ("DEL", "other", "a")],
 }
 
