@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 import trio
@@ -512,8 +513,7 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
         if _has_aof(earlier) and not _has_aof(wanted[member.node_id]):
             await _replace_aof(context, member)
     if step.rewrite:
-        for member in nodes:
-            await _rewrite(context, member, step.values)
+        await _rewrite_all(context, step, nodes, backward=backward)
     if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
     if context.local is not None and context.local.credentials.tls is not None:
@@ -522,6 +522,29 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
             former = step.values if backward else step.before[node]
             renamed |= {(name, former[name]): value for name, value in values.items()}
         context.local = local_growth.with_files(context.local, renamed)
+
+
+async def _rewrite_all(
+    context: ChangeContext, step: Configure, nodes: list[Member], *, backward: bool
+) -> None:
+    """A node may never be able to save. So a refusal undoes the step at once, and stops no rollback."""
+    for at, member in enumerate(nodes):
+        try:
+            await _rewrite(context, member, step.values)
+        except CtlError as error:
+            if not isinstance(error.__cause__, ReplyError):
+                raise
+            if backward:
+                context.note(f"{error.text}. Check that its file has the former values.")
+                continue
+            await _configure(context, replace(step, rewrite=False), backward=True)
+            await _rewrite_all(context, step, nodes[:at], backward=True)
+            with suppress(CtlError):  # it may have saved its ACL file before it refused
+                await _rewrite(context, member, step.values)
+            hint = "All nodes have their former values again."
+            if context.verb == "set-config":
+                hint += " If their files are read-only, as under systemd, edit them and give --no-rewrite."
+            raise RevertedError(error.text, hint, status=error.status) from error
 
 
 def _has_aof(values: Mapping[str, str]) -> bool:

@@ -10,7 +10,8 @@ import secrets
 import shutil
 import signal
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -48,6 +49,50 @@ def test_a_dry_run_has_the_nodes_check_the_values(ctl: Any, create: Create, serv
         ctl("set-config", *line.split(), "--dry-run")
     assert sorted(send(port, "CONFIG GET *")) == sorted(before)
     assert send(port, "GET a") == "kept"
+
+
+@contextmanager
+def unwritable(file: Path) -> Iterator[None]:
+    """Even for root."""
+    kept = file.rename(file.with_suffix(".kept"))
+    file.mkdir()
+    yield
+    file.rmdir()
+    kept.rename(file)
+
+
+@pytest.mark.parametrize("more", [(), ("requirepass", "secret")])
+def test_a_node_that_cannot_save_a_setting_undoes_it_everywhere(
+    ctl: Any, create: Create, more: tuple[str, ...]
+) -> None:
+    port = create(2, 0)
+    files = [ctl.directory / str(each) / "node.conf" for each in (port, port + 1)]
+    for file in files:
+        with unwritable(file):
+            said = ctl("set-config", f"--addr=127.0.0.1:{port}", "timeout", "5000", *more, "--yes", status=1)
+        assert "--no-rewrite" in said
+        assert [send(each, "CONFIG GET timeout") for each in (port, port + 1)] == [["timeout", "0"]] * 2
+        assert not [each for each in files if "timeout 5000" in each.read_text()]
+    ctl("stop")
+    ctl("start")
+    assert send(port + 1, "GET a") == "kept"
+
+
+def test_a_node_that_cannot_save_a_setting_stops_no_rollback(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(*_arguments: object, **_options: object) -> None:
+        raise CtlError("stopped by the test")
+
+    port = create(1, 0)
+    address = f"--addr=127.0.0.1:{port}"
+    with monkeypatch.context() as patch:
+        patch.setattr(ChangeRunner, "_verify", fail)
+        ctl("set-config", address, "timeout", "500", "--yes", status=1)
+    with unwritable(ctl.directory / str(port) / "node.conf"):
+        assert "Check that its file" in " ".join(ctl("rollback", address, "--yes").split())
+    assert send(port, "CONFIG GET timeout") == ["timeout", "0"]
+    ctl("set-config", address, "hz", "20", "--yes")
 
 
 @pytest.mark.parametrize(
