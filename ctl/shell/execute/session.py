@@ -9,7 +9,7 @@ from functools import cache
 from ctl.errors import CtlError, UsageError
 from ctl.execute.gather import refused
 from ctl.plan.failover import find_one
-from ctl.shell.execute.connections import SETTINGS, Value, settings_in
+from ctl.shell.execute.connections import SETTINGS, NoAnswerError, Value, settings_in
 from ctl.shell.execute.fanout import broadcast, key_by_key
 from ctl.shell.execute.keyspace import on_all_keys
 from ctl.shell.execute.proxy import NoProxyError, SilentProxyError
@@ -39,6 +39,7 @@ _UNSUPPORTED = {
         ("client|reply", "psync", "replconf", "script|debug", "sync"), "it needs one reply to each command"
     ),
 }
+_KEYS_APART = "not executed; its node says: TRYAGAIN Multiple keys"
 _NOT_PIPELINED = {"exec", "multi", "reset", "shutdown", "unwatch", "watch"}.union(
     SETTINGS, STREAMS, WAITS, _UNSUPPORTED
 )
@@ -179,8 +180,14 @@ class Session:
         if not self.router.needs_proxy(request.spec.name, reply):
             return reply
         if self.router.proxy.is_due:
-            with suppress(NoProxyError, SilentProxyError):
-                return (await self.router.deliver(request, by_proxy=True))[0]
+            try:
+                with suppress(NoProxyError, SilentProxyError):
+                    return (await self.router.deliver(request, by_proxy=True))[0]
+            except NoAnswerError as error:
+                if request.spec.name not in SPLIT or _KEYS_APART not in error.text:
+                    raise
+                self._warn_once(f"a slot is half moved, so {request.spec.title} is not atomic")
+                return await key_by_key(self.router, request)
         if request.spec.name not in SPLIT:
             return reply
         if self.router.proxy.is_offered:

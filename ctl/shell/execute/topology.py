@@ -26,6 +26,7 @@ from gossip.slots import SLOT_COUNT
 from node.resp.client import LinkError, ReplyError
 
 SENTINEL_PERIOD_S = 1.0
+_NOT_JOINED = "it has not joined a cluster"
 
 
 class Topology:
@@ -132,7 +133,7 @@ class Topology:
         silent: dict[Address, str] = {}
         for node in nodes:
             try:
-                await self._ask(node)
+                await self._ask(node, may_be_new=len(nodes) == 1)
             except (LinkError, ReplyError) as error:
                 silent[node] = error.reason if isinstance(error, LinkError) else error.text
                 self.suspect(node)
@@ -140,9 +141,12 @@ class Topology:
                 if not self.is_stale:
                     return
         if len(silent) == len(nodes):
-            raise nobody_answers(silent)
+            if {*silent.values()} != {_NOT_JOINED}:
+                raise nobody_answers(silent)
+            await self._ask_any(nodes[:1])
 
-    async def _ask(self, node: Address) -> None:
+    async def _ask(self, node: Address, *, may_be_new: bool) -> None:
+        """A new node at the address of a lost one must not pass for the cluster of the other seeds."""
         connection = await self._pool.get(node)
         [hello] = await connection.call(("HELLO", 2))
         if isinstance(hello, ReplyError) and hello.code == "DENIED":
@@ -168,6 +172,8 @@ class Topology:
             return
         facts = parse_info(info.decode(errors="replace")) if isinstance(info, bytes) else {}
         view = NodeView(node, parse_cluster_nodes(lines.decode(errors="replace")), {}, facts)
+        if not (may_be_new or self.view or view.others or len(view.myself.slots) == SLOT_COUNT):
+            raise IdentityError(str(node), _NOT_JOINED)
         if not self._pin.accepts([Answer(view.by_id, view.owners())]):  # a seed may lead elsewhere by now
             raise IdentityError(str(node), f"{OTHER_NODE}: {view.myself.node_id[:8]} instead of a member")
         self._learn(view)

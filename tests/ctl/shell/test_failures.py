@@ -10,6 +10,16 @@ from waiting import TIMEOUT_S, wait_until
 pytestmark = pytest.mark.extended
 
 
+def test_a_new_node_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_cluster):
+    first, second = (shoal_cluster.start_node() for _ in range(2))
+    member = shoal_cluster.primary_of("a")
+    member.call("SET", "a", 1)
+    assert shell.replies(f"{first.address},{second.address},{member.address}", "DBSIZE") == [1]
+    assert shell.replies(f"{first.address},{second.address}", "DBSIZE") == [0]
+    second.kill()
+    assert "not joined" in shell(f"{first.address},{second.address}", "FLUSHALL", status=3).stderr
+
+
 def test_a_session_survives_a_failover(piped, shoal_cluster):
     url, primary = shoal_cluster.url, shoal_cluster.primary_of("1")  # it has database 1
     session, transaction, blocked = piped(url), piped(url), piped(url, "BLPOP", "1", "0")

@@ -6,6 +6,7 @@ import pytest
 
 from ctl.shell.execute.proxy import ProxyPort
 from ctl.snapshot import Address
+from gossip.slots import key_slot
 from shoal.testing import Cluster
 
 pytestmark = pytest.mark.extended
@@ -85,6 +86,16 @@ def test_a_node_that_refuses_a_fieldset_serves_on_without_its_former_fields(pipe
     finally:
         for node in started.nodes:
             node.call("ACL", "SETUSER", "default", "+@all")
+
+
+def test_keys_of_a_half_moved_slot_are_read_one_by_one(shell):
+    with Cluster(shards=2, replicas=0, proxy=True, config={"cluster-proxy-timeout": 100}) as cluster:
+        shell.replies(cluster.url, "SET a 1; SET b 2")
+        source, target = map(cluster.primary_of, "ab")
+        target.call("CLUSTER", "SETSLOT", key_slot(b"a"), "IMPORTING", source.call("CLUSTER", "MYID"))
+        source.call("CLUSTER", "SETSLOT", key_slot(b"a"), "MIGRATING", target.call("CLUSTER", "MYID"))
+        result = shell(cluster.url, "--timeout", "1", "MGET", "a", "{a}missing", "b")
+        assert (result.stdout, "not atomic" in result.stderr) == ("1\n\n2\n", True)
 
 
 def test_a_shard_that_refuses_its_part_stops_all_of_mset(shell, url, started):
