@@ -73,11 +73,22 @@ def _why_not_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool
     return "Other nodes have lost it too. It is marked as failed when a majority of the voters agrees."
 
 
+def _may_be_overridden(snapshot: ClusterSnapshot, member: Member) -> bool:
+    """Whether the voters have changed, and it is one of enough lost nodes to be a majority of former ones."""
+    lost = {each.node_id for each in snapshot.members if not each.reachable} - snapshot.named_voters
+    return snapshot.voter_set.version > 1 and member.node_id in lost and len(lost) > 1
+
+
 def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> tuple[str, str]:
     """The explanation and the action for a failed member. `is_stuck`: no majority is left."""
     forget = f"{FIX} --forget {member.name}"
     if not member.line.slots:
         remove = forget if is_stuck else removal(snapshot, [member])
+        if _may_be_overridden(snapshot, member):
+            return (
+                "It serves no slots. A voter that --takeover or --force has replaced must never run again.",
+                f"If it was one, or will never return: {remove}. Otherwise restart it.",
+            )
         return "It serves no slots.", f"Restart it. Only if it will never return: {remove}"
     able = [replica for replica in snapshot.replicas_of(member.node_id) if replica.healthy]
     if able and is_stuck:

@@ -101,6 +101,9 @@ def test_a_lost_majority_is_overridden(ctl: Any, free_run: Callable[[int], int],
     assert "stopped for good" in ctl(*override, "--yes")
     assert accepts_writes(port + survivor)
     assert voters(ctl) == []
+    wait_until(
+        lambda: "must never run again" in ctl("check", "--json", status=1), "they are marked as failed"
+    )
 
 
 @pytest.mark.extended
