@@ -145,9 +145,8 @@ class Router:
             if client.in_unit and slot in self._core.closed_slots:
                 return TRYAGAIN  # another shard may serve it by now, and a running script cannot wait
             target = state.migrating.get(slot)
-            if target is None or (
-                self._is_admitted(client, asking) and not _spans(client, command, argv, keys)
-            ):
+            # A script's declared keys were here when it began, though it may have deleted them since.
+            if target is None or (asking and client.in_unit and not _spans(client, command, argv, keys)):
                 return None
             return self._migrating(client, command, argv, slot, keys, target)
         may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
@@ -170,7 +169,7 @@ class Router:
     def _is_admitted(self, client: Client, asking: bool) -> bool:
         """Whether the keys were routed here with the running script, which may have deleted them since.
 
-        With a record, a script's call is `asking` only if the script has declared its keys.
+        Without a record, a script's call may be `asking` at a target even for keys that it has not declared.
         """
         record = self._core.record
         return asking and client.in_unit and record is not None and record.is_active

@@ -81,7 +81,9 @@ class KeysInFlight:
         self, client: Client, command: Command, argv: list[bytes], _slots: list[int]
     ) -> Block | None:
         """A Block if the request would write or reserve a key in flight: it waits, and is then run again."""
-        reads_now = command.flags & Flag.READONLY and command.name != b"_RESERVE"
+        # A script that declares no flags has both of these.
+        only_reads = command.flags & Flag.READONLY and not command.flags & Flag.MAY_REPLICATE
+        reads_now = only_reads and command.name != b"_RESERVE"
         if not self._waiting or (client.in_transaction and command.is_queued):
             return None
         if command.name == b"_RESERVE" and argv[1].upper() == b"DRAIN" and client.origin_id:

@@ -28,6 +28,7 @@ cdef class Run:
     cdef readonly int64_t started_ns
     cdef public int64_t next_poll_ns, next_peers_ns
     cdef list _argv
+    cdef frozenset declared  # its keys, once they are needed
     cdef Call caller  # whose request it is, while `_argv` is None
     cdef object source  # None unless its client came by a proxy port
     cdef object scripting  # None unless it may need the whole cluster's count for a PUBLISH

@@ -246,9 +246,14 @@ cdef class ScriptCalls(Commands):
         if call.slot == NO_SLOT:
             return 0
         cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
-        # With a record, a key that the script has not declared may be in flight, or on the other side of an open slot.
-        cdef bint is_unchecked = not is_served and self._dispatcher.effects.guard.is_on and not _declares_keys(run, call)
-        if not is_served and self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked):
+        # A key that the script has not declared may be in flight, or on the other side of an open slot.
+        cdef bint is_undeclared = not is_served and not _declares_keys(run, call), is_own_slot = call.slot == run.slot
+        cdef bint is_unchecked = is_undeclared and self._dispatcher.effects.guard.is_on
+        cdef bint is_refused = not is_served and self._dispatcher.checks.route(call, call.slot, is_own_slot and not is_undeclared)
+        if is_refused and is_own_slot and is_undeclared and not is_unchecked and call.error.start[0] == c"M":
+            call.error.size = 0  # MOVED: as in Redis, a target without a record serves it
+            is_refused = self._dispatcher.checks.route(call, call.slot, True)
+        if is_refused:
             with gil:
                 return call.fail(_in_script(call.error.start[:call.error.size], call.command))
         if self._state.holds != NULL and self._state.holds[call.slot] and (is_unchecked or run.slot not in (NO_SLOT, call.slot)):
@@ -266,11 +271,13 @@ cdef class ScriptCalls(Commands):
 
 cdef bint _declares_keys(Run run, Call call) except -1 with gil:
     """Whether the script has declared the call's keys. After a SELECT, the same names are other keys."""
-    cdef list request = run.argv, arguments = call.arguments()
-    cdef list declared = request[3:3 + int(request[2])]
+    cdef list request, arguments = call.arguments()
     cdef int number
+    if run.declared is None:
+        request = run.argv
+        run.declared = frozenset(request[3:3 + int(request[2])])
     for number in range(call.key_count):
-        if arguments[call.keys()[number]] not in declared:
+        if arguments[call.keys()[number]] not in run.declared:
             return False
     return run.client.db is run.db
 

@@ -359,6 +359,36 @@ def test_a_script_cannot_delete_a_key_in_flight(ends: tuple[Server, Server]) -> 
     assert (source.call("DBSIZE"), target.call("DBSIZE")) == (2, 1)
 
 
+@pytest.mark.parametrize("in_transaction", [False, True])
+@pytest.mark.parametrize("shebang", ["", "#!lua\n"])
+def test_a_script_waits_for_a_declared_key_in_flight(
+    ends: tuple[Server, Server], shebang: str, in_transaction: bool
+) -> None:
+    """It would debit one key, and be refused the other."""
+    source, target = ends
+    source.call("MSET", "{c}from", 100, "{c}to", 100)
+    script = f"{shebang}redis.call('DECR', KEYS[1]) return redis.call('INCR', KEYS[2])"
+    request = ("EVAL", script, 2, "{c}from", "{c}to")
+    with Connection(source.port, None, {}, 60) as client, in_flight(source, target, "{c}to"):
+        if in_transaction:
+            client.exchange(("MULTI",), request)
+        client.send(("EXEC",) if in_transaction else request)
+        wait_until(
+            lambda: b"blocked_clients:2" in source.call("INFO", "clients"), "MIGRATE and the script wait"
+        )
+    assert source.call("GET", "{c}from") == b"100"
+
+
+def test_a_script_replaces_its_declared_key_in_an_open_slot(ends: tuple[Server, Server]) -> None:
+    source, target = ends
+    source.call("SET", "{c}key", "old")
+    open_slot(source, target)
+    script = "redis.call('DEL', KEYS[1]) return redis.call('RPUSH', ARGV[1], 'new')"
+    assert source.call("EVAL", script, 1, "{c}key", "{c}key") == 1
+    with pytest.raises(Error, match="non local key"):
+        source.call("EVAL", script, 1, "{c}key", "{c}undeclared")
+
+
 def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callable[..., Cluster]) -> None:
     """CANCELSLOTMIGRATIONS: the source goes on, the target and its replica keep nothing."""
     cluster = make_cluster(2, 1)
