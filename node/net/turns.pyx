@@ -411,6 +411,19 @@ cdef class Turns(Connections):
         finally:
             self.is_pumping = False
 
+    def flush_links(self):
+        """Sends other nodes the requests that wait for the end of this turn, during a long command."""
+        cdef Turns loop
+        cdef void* client
+        for loop in (self, *self.workers) * 2:  # first the streams, then their trunks
+            for _ in range(queue_length(&loop.with_output)):
+                if (client := dequeue(&loop.with_output)) == NULL:
+                    break
+                if (<Client> client).is_link:
+                    self._flush(client)
+                else:
+                    enqueue(&loop.with_output, client)
+
     # The end of a turn
 
     def end_turn(self):

@@ -8,6 +8,7 @@ has written, and aborts one that has not. (redis-server waits for both, so only 
 loops.)
 
 The cluster bus is served during any run, slow or not. Otherwise peers would mark a busy node as failed.
+Forwarded requests leave too, or the lease of a transaction's part could end before its EXEC arrives.
 
 Source: https://redis.io/docs/interact/programmability/, "Maximum execution time"
 """
@@ -113,6 +114,7 @@ class ScriptSupervisor(ScriptCalls):
         ):
             with pause_workers(ExclusiveReason.SCRIPT):
                 self._propagation.flush()
+                self._loop.flush_links()
                 self.deps.hear_peers()
             run.next_peers_ns = now_ns + _PEERS_POLL_NS
         run.next_poll_ns = now_ns + _POLL_NS

@@ -318,6 +318,16 @@ def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
     owner.ask("CONFIG", "SET", "busy-reply-threshold", 5000)
 
 
+def test_a_long_script_holds_back_no_request_for_another_node(start_cluster):
+    """If that were an EXEC, its lease would end, and only the other parts would run."""
+    cluster = start_cluster(*ON, "--busy-reply-threshold", "600000")
+    script = "while ARGV[1] do end"
+    client = cluster.connect(0, ("SET", "a", 1), ("EVAL", script, 1, "b"))
+    client.post(("SET", "a", 2), ("EVAL", script, 1, "b", "loop"))
+    wait_until(lambda: cluster.admins[2].ask("GET", "a") == b"2", timeout_s=20)
+    cluster.nodes[0].kill()
+
+
 def test_an_owner_that_dies_after_reserving_leaves_the_outcome_open(start_cluster):
     cluster = start_cluster(*ON)
     client, (first, _, last) = cluster.connect(3), in_order(cluster)
