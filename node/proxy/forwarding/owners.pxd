@@ -1,12 +1,8 @@
 """See owners.pyx."""
 
-from libc.stdint cimport uint16_t, uint64_t
+from libc.stdint cimport int64_t, uint16_t, uint64_t
 
 from node.engine.keyspace.slots cimport SLOTS
-
-
-cdef struct Conflicts:  # see node.proxy.sessions.reserving
-    int in_a_row, ordered_left
 
 
 cdef class Owners:
@@ -16,7 +12,7 @@ cdef class Owners:
     cdef uint64_t _known_version  # of those three
     cdef public uint64_t version  # of the routes
     cdef public Py_ssize_t forwarded_count
-    cdef Conflicts conflicts  # of new clients
+    cdef int64_t ordered_until_ns  # for new clients: see node.proxy.sessions.reserving
 
     cpdef owner(self, int slot)
     cpdef dict node_ids(self)

@@ -6,7 +6,7 @@ from libc.stdint cimport int64_t, uint8_t, uint64_t
 from node.dispatch.call cimport Call
 from node.proxy.forwarding.link cimport Sent
 from node.proxy.forwarding.native_links cimport ReadyLinks
-from node.proxy.forwarding.owners cimport Conflicts, Owners
+from node.proxy.forwarding.owners cimport Owners
 from node.proxy.forwarding.reply_order cimport ReplyOrder
 from node.proxy.forwarding.splitting cimport Part, Pieces
 
@@ -36,8 +36,7 @@ cdef class Routing(ReplyOrder):
     cdef public bint has_hung_up  # the event loop has seen the end of the client's input
     cdef public object watch  # a `WatchedKeys` of node.proxy.sessions.transactions, until its links know that it has ended
     cdef readonly bint is_in_rounds
-    cdef Conflicts conflicts
-    cdef int attempts  # to reserve, while the client is new
+    cdef int attempts, conflicts, ordered_attempts  # see node.proxy.sessions.reserving
     cdef int64_t two_phases_until_ns, wanted_lease_ms  # see node.proxy.sessions.scatter
 
     cdef PyObject* _written_slots(self) except NULL nogil

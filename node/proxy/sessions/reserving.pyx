@@ -7,19 +7,20 @@ nobody waits in a circle. Nobody starves either, since the first part that waits
 those before it are never released.
 
 An owner whose signal cannot be relied on is assumed to wait, so those after it are asked only once it has answered. So are
-all owners for a while if a client's parts have to be released again and again, as with hot keys. A node's new clients count
-together, since one that connects for each request would never find that out.
+all owners for a while if a client's parts have to be released again and again, as with hot keys. A client that connects for each
+request would never find that out, so new clients ask in order for a second after any release at their node.
 """
 
 cimport cython
 
-from node.proxy.forwarding.owners cimport Conflicts
+from node.base.clock cimport now_ns
 from node.proxy.forwarding.rounds cimport send
 
 cdef enum:
     CONFLICTS_MAX = 3  # in a row
     ORDERED_ATTEMPTS = 50  # that follow them
     NEW_ATTEMPTS = 20  # after which a client is no longer new
+    ORDERED_NS = 1000000000
 
 cdef bytes _KEPT = b"+KEPT\r\n"
 
@@ -72,6 +73,7 @@ cdef class Reserving(Step):
             if is_behind and claim._progress == ANSWERED:
                 claim._release(self)
                 self._has_conflict, self._session.gathered_bytes = True, 0  # its replies will come again
+                self._session._owners.ordered_until_ns = now_ns() + ORDERED_NS
             elif not is_behind and claim._progress == UNASKED:
                 if claim.part.link.closing:
                     self.failed, claim.replies = claim, None
@@ -85,16 +87,15 @@ cdef class Reserving(Step):
         return self.end()
 
     cdef void _count_conflict(self) noexcept:
-        cdef Conflicts* conflicts = _conflicts_of(self._session)
-        if conflicts.ordered_left:
-            conflicts.ordered_left -= 1
+        cdef Routing session = self._session
+        if session.ordered_attempts:
+            session.ordered_attempts -= 1
         elif not self._has_conflict:
-            conflicts.in_a_row = 0
-        elif conflicts.in_a_row < CONFLICTS_MAX - 1:
-            conflicts.in_a_row += 1
+            session.conflicts = 0
+        elif session.conflicts < CONFLICTS_MAX - 1:
+            session.conflicts += 1
         else:
-            conflicts.ordered_left = ORDERED_ATTEMPTS
-        self._session.attempts += self._session.attempts < NEW_ATTEMPTS
+            session.ordered_attempts = ORDERED_ATTEMPTS
 
     cdef int release(self) except -1:
         """Releases the reservations that are left."""
@@ -109,12 +110,11 @@ cdef Reserving new_reserving(Routing session, bytes discard, bint is_kept, bint 
     """`is_kept`: the requests end with `_RESERVE KEEP` and EXEC. `is_in_order`: no part may be asked twice."""
     cdef Reserving attempt = Reserving.__new__(Reserving)
     attempt._session, attempt._discard, attempt._is_kept, attempt.claims = session, discard, is_kept, []
-    attempt._is_in_order = is_in_order or _conflicts_of(session).ordered_left
+    attempt._is_in_order = is_in_order or session.ordered_attempts
+    if session.attempts < NEW_ATTEMPTS:
+        session.attempts += 1
+        attempt._is_in_order |= now_ns() < session._owners.ordered_until_ns
     return attempt
-
-
-cdef inline Conflicts* _conflicts_of(Routing session) noexcept:
-    return &session._owners.conflicts if session.attempts < NEW_ATTEMPTS else &session.conflicts
 
 
 cdef inline bint _has_succeeded(list replies, bint is_kept) except -1:

@@ -16,6 +16,9 @@ from .test_transactions import ABORTED, INCREMENTS, KEYS, ON, calls, in_order, t
 
 pytestmark = pytest.mark.extended
 
+SETTLING = [("MGET", *KEYS)] * 20
+"""Then a client is no longer new, so the conflicts of others do not make it ask in order."""
+
 
 @pytest.fixture(scope="module")
 def shared_cluster(free_port):
@@ -25,7 +28,7 @@ def shared_cluster(free_port):
 
 def test_later_owners_are_released_while_an_earlier_one_waits(cluster):
     first, *later = in_order(cluster)
-    client = cluster.connect(3, ("MSET", "a", 0, "b", 0, "c", 0), ("MGET", *KEYS))
+    client = cluster.connect(3, ("MSET", "a", 0, "b", 0, "c", 0), *SETTLING)
     before = {number: calls(cluster.admins[number], "discard") for number in later}
     cluster.admins[first].ask("CLIENT", "PAUSE", 600_000, "WRITE")
     client.post(*INCREMENTS)
@@ -42,30 +45,30 @@ def reservations_at_the_last_owner(cluster, client, *, is_released):
     first.ask("CLIENT", "PAUSE", 600_000, "WRITE")
     client.post(*INCREMENTS)
     wait_until(lambda: first.info("clients")["blocked_clients"] == "1")
-    wait_until(lambda: calls(last, "discard") == discarded + is_released)
+    wait_until(lambda: calls(last, "discard") >= discarded + is_released)
     first.ask("CLIENT", "UNPAUSE")
     assert len([client.next() for _ in INCREMENTS][-1]) == 3
     return calls(last, "_reserve") - reserved
 
 
 def test_owners_are_asked_in_order_for_a_while_after_three_conflicts(cluster):
-    client = cluster.connect(3, *INCREMENTS * 20)
+    client = cluster.connect(3, *SETTLING)
     reservations = partial(reservations_at_the_last_owner, cluster, client)
     assert [reservations(is_released=True) for _ in range(3)] == [2, 2, 2]
     assert reservations(is_released=False) == 1
-    assert reservations_at_the_last_owner(cluster, cluster.connect(3), is_released=True) == 2
     client.pipeline(*INCREMENTS * 50)
     assert reservations(is_released=True) == 2
 
 
-def test_new_clients_learn_of_conflicts_together(start_cluster):
+def test_a_new_client_asks_in_order_just_after_the_conflict_of_another(start_cluster):
     cluster = start_cluster(*ON)
-    cluster.connect(3, *INCREMENTS)
-    counts = [
-        reservations_at_the_last_owner(cluster, cluster.connect(3), is_released=number < 3)
-        for number in range(4)
-    ]
-    assert counts == [2, 2, 2, 1]
+
+    def reservations_of_a_new_client():
+        old, new = cluster.connect(3, *SETTLING), cluster.connect(3)
+        assert reservations_at_the_last_owner(cluster, old, is_released=True) == 2
+        return reservations_at_the_last_owner(cluster, new, is_released=False)
+
+    wait_until(lambda: reservations_of_a_new_client() == 1, "it comes within a second")
 
 
 def delay_twice(cluster, first_s, second_s):
@@ -112,7 +115,7 @@ def begin_read(cluster, client, owner):
 
 
 def test_a_read_that_outlasts_its_reservation_is_repeated(cluster):
-    client = cluster.connect(3, ("MSET", "a", 1, "b", 1))
+    client = cluster.connect(3, ("MSET", "a", 1, "b", 1), *SETTLING)
     begin_read(cluster, client, 0)
     assert cluster.admins[0].ask("SET", "b", 2) == b"OK"
     cluster.nodes[2].resume()
