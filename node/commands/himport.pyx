@@ -7,7 +7,7 @@ from node.dispatch.fieldsets cimport import_hash, prepare
 from node.dispatch.fieldsets import Fieldsets
 from node.registry.help import help_reply
 from node.registry.keyspec import key as key_at
-from node.registry.spec import DENYOOM, LOADING, NOSCRIPT, OW, STALE, UPDATE, WRITE, Route, command, compiled, container
+from node.registry.spec import ALLOW_BUSY, DENYOOM, LOADING, NOSCRIPT, OW, STALE, UPDATE, WRITE, Route, command, compiled, container
 
 
 cdef int himport_discard(Call call) except -1 with gil:
@@ -19,8 +19,8 @@ cdef int himport_discardall(Call call) except -1 with gil:
 
 
 OF_HASHES = {"group": "hash", "categories": ["hash"], "since": "8.10.0"}
-# A proxy port forwards HIMPORT SET even while its node is full or has no data. That must not find former fields.
-OF_CONNECTION = NOSCRIPT | LOADING | STALE
+# A proxy port forwards HIMPORT SET even while its node is full, busy or has no data. That must not find former fields.
+OF_CONNECTION = NOSCRIPT | LOADING | STALE | ALLOW_BUSY
 
 container(b"HIMPORT", summary="Creates hashes that have the same fields, without repeating their names.", **OF_HASHES)
 compiled(

@@ -35,7 +35,7 @@ from node.engine.permissions cimport Patterns
 from node.engine.request cimport Located
 from node.registry.command cimport (
     ALLOW_BUSY, DENYOOM, EXEC, LOADING, MAY_REPLICATE, MOVE_OR_COPY, MULTI, NO_ASYNC_LOADING, NO_AUTH, NO_MULTI, PING, PUBSUB,
-    READONLY, RESERVE, SCRIPTING, STALE, SUBSCRIPTION, WATCH, WRITE,
+    READONLY, RESERVE, SCRIPTING, SELECT, STALE, SUBSCRIPTION, WATCH, WRITE,
 )
 from node.workers.exclusion cimport COMMAND, EVICTION, SCRIPT, SNAPSHOT
 
@@ -151,7 +151,8 @@ cdef class Checks:
             return _reject(call, b"ERR Replica can't interact with the keyspace")
         if self.check_state(call, flags) == REJECTED:
             return REJECTED
-        if state & BUSY and not flags & ALLOW_BUSY:
+        # A proxy port forwards the writes behind a SELECT in any case.
+        if state & BUSY and not (flags & ALLOW_BUSY or call.command.identity == SELECT and call.client.proxy is not None):
             with gil:
                 return _reject_with(call, self.deps.busy_text())
 

@@ -54,6 +54,20 @@ def test_a_node_that_is_full_or_stale_prepares_fields_for_other_owners(start_clu
         assert replies == [b"OK", b"OK", 1, 0]
 
 
+def test_a_busy_node_keeps_the_state_that_forwarded_writes_rely_on(start_cluster):
+    cluster = start_cluster("--busy-reply-threshold", "10", "--cluster-unsharded-databases", "no")
+    client, admin = cluster.connect(0, ("HIMPORT", "PREPARE", "s", "former", "fields")), cluster.admins[0]
+    cluster.direct(0).post(("EVAL", "while true do end", 1, "b"))
+    wait_until(lambda: admin.ask("PING") != b"PONG")
+    assert client.pipeline(PREPARE, ("SELECT", 1)) == [b"OK"] * 2
+    assert admin.ask("SCRIPT", "KILL") == b"OK"
+    assert client.ask("HIMPORT", "SET", "a", "s", 1, 2) == b"OK"
+    assert cluster.direct(2).pipeline(("HKEYS", "a"), ("SELECT", 1), ("HKEYS", "a"))[::2] == [
+        [],
+        [b"f", b"12:g"],
+    ]
+
+
 def test_a_request_that_waits_for_a_pause_keeps_its_fields(cluster, at):
     client, owner = cluster.connect(at, PREPARE), cluster.admins[1]
     owner.ask("CLIENT", "PAUSE", 60_000, "WRITE")
