@@ -222,6 +222,11 @@ class NodeView:
         return tuple(line for line in self.lines if "myself" not in line.flags)
 
     @property
+    def has_joined(self) -> bool:
+        """A lone node that starts with old keys claims their slots, but that does not make it a cluster."""
+        return bool(self.others) or len(self.myself.slots) == SLOT_COUNT
+
+    @property
     def state_ok(self) -> bool:
         return self.cluster_info.get("cluster_state") == "ok"
 

@@ -41,6 +41,7 @@ from ctl.errors import EXIT_FAILED, CtlError, StoppedByUserError, UsageError
 from ctl.execute.autopilot_status import pause, unpause
 from ctl.execute.change import ChangeTarget
 from ctl.execute.fleet import DEFAULT_TIMEOUT_S, Fleet
+from ctl.execute.gather import gather, require_joined
 from ctl.execute.journal import AUTOPILOT
 from ctl.execute.local.cluster import load
 from ctl.pin import Pin
@@ -207,6 +208,8 @@ def _set_paused(where: ChangeTarget, spec: Spec, *, paused: bool, as_json: bool)
         async with Fleet(where.credentials) as fleet:
             observer = Observer(where.seeds, DEFAULT_TIMEOUT_S)
             snapshot = snapshot_of(await observer.observe(fleet, spec, where.local, facts_age_s=0))
+            if not any(view.has_joined for view in snapshot.views):  # the observer leaves out silent seeds
+                require_joined(await gather(fleet, where.seeds))
             return await (pause if paused else unpause)(fleet, snapshot, where.local)
 
     notes = run(store)

@@ -11,7 +11,7 @@ from ctl.commands.common import Addresses, json_option, run, target, target_opti
 from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_FAILED
 from ctl.execute.call import call_each
-from ctl.execute.gather import gather, require_own_addresses
+from ctl.execute.gather import gather, require_joined, require_own_addresses
 from ctl.execute.redirects import REDIRECTS
 from ctl.plan.failover import find_one
 from ctl.render import json_output, replies
@@ -47,7 +47,7 @@ def command(
 
     async def ask() -> dict[str, Reply]:
         async with where.fleet() as fleet:
-            chosen = select(await gather(fleet, where.seeds), node)
+            chosen = select(require_joined(await gather(fleet, where.seeds)), node)
             require_own_addresses(chosen)
             # A lost member may have no address, or one that is another member's now.
             at = {m.address: m for m in sorted(chosen, key=lambda m: m.reachable)}

@@ -41,7 +41,6 @@ from ctl.execute.slots.targets import require_clear_targets
 from ctl.plan.capacity import may_evict, policy_risks, require_no_shortages
 from ctl.plan.change import Change, Move, Roster, Step
 from ctl.plan.change_file import to_json
-from ctl.plan.clusters import clusters_in
 from ctl.plan.durable import require_writable_targets, write_risks
 from ctl.plan.moves import risks_of
 from ctl.plan.progress import ChangeEvent, MoveProgress, OnChangeEvent
@@ -167,12 +166,7 @@ def run_options(function: Decorated) -> Decorated:
 
 
 def without_outsiders(opts: ChangeOptions) -> ChangeOptions:
-    """Drops the seeds that have not joined, such as new nodes at the addresses of lost ones."""
-    found = run(opts.location.look)
-    clusters = clusters_in(found)
-    if len(clusters) != 1 or len(clusters[0].views) == len(found.views):
-        return opts
-    return replace(opts, where=replace(opts.where, seeds=tuple(view.address for view in clusters[0].views)))
+    return replace(opts, where=opts.where.without_outsiders(run(opts.location.look)))
 
 
 def make_change(opts: ChangeOptions, planner: Planner) -> None:

@@ -29,6 +29,7 @@ from ctl.execute.fleet import Credentials, Fleet, allow_connections, as_ctl_erro
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
 from ctl.execute.tls import TlsOptions
+from ctl.plan.clusters import clusters_in
 from ctl.render.console import say
 from ctl.render.program_name import ADDRESSES, as_typed, for_this_cluster
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, pinned
@@ -119,6 +120,13 @@ class ClusterTarget:
     seeds: tuple[Address, ...]
     credentials: Credentials
     local: LocalCluster | None
+
+    def without_outsiders(self, found: ClusterSnapshot) -> ClusterTarget:
+        """Drops the seeds that have not joined, such as new nodes at the addresses of lost ones."""
+        clusters = clusters_in(found)
+        if len(clusters) != 1 or len(clusters[0].views) == len(found.views):
+            return self
+        return replace(self, seeds=tuple(view.address for view in clusters[0].views))
 
     def fleet(self) -> Fleet:
         return Fleet(self.credentials)

@@ -89,6 +89,8 @@ def command(
     where = target(addr, directory, user, password)
 
     snapshot = run(lambda: look(where))
+    if (members := where.without_outsiders(snapshot)) is not where:
+        where, snapshot = members, run(lambda: look(members))
     require_own_addresses(snapshot.members)
     if mode != "graceful" and (promoted := already_promoted(snapshot, node)):
         if snapshot.voter_set.is_named:

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from ctl.commands.addresses import node_name
-from ctl.commands.change import ChangeOptions, build, change_options, make_change
+from ctl.commands.change import ChangeOptions, build, change_options, make_change, without_outsiders
 from ctl.commands.common import Verb, confirm, look, run
 from ctl.errors import CtlError, UsageError
 from ctl.execute import runner
@@ -80,6 +80,8 @@ def command(nodes: tuple[str, ...], auto: bool, primaries: bool, force: bool, **
         title = "change the voters" if steps else "the cluster already has these voters"
         return await build(fleet, snapshot, "voters", title, steps)
 
+    if is_change or force:
+        opts = without_outsiders(opts)
     if is_change:
         make_change(opts, plan)
         return

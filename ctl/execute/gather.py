@@ -48,6 +48,7 @@ NO_CLUSTER = "cluster support disabled"
 NO_PASSWORD = "called without any password configured"
 NO_COMMAND = "unknown command 'CLUSTER'"
 STRANGER = "it has no CLUSTER command"
+NOT_JOINED = "it has not joined a cluster"
 PROXY = "it is the proxy port of"
 
 
@@ -170,6 +171,14 @@ def _one_cluster(found: ClusterSnapshot, known: Set[str]) -> ClusterSnapshot:
         return ours[0]
     nodes = sorted(str(each.views[0].address) for each in clusters)
     raise UnreachableError(f"{listed(nodes)} are in different clusters", "Name the nodes of only one.")
+
+
+def require_joined(snapshot: ClusterSnapshot) -> ClusterSnapshot:
+    """Raises UnreachableError if only new nodes answer, which must not pass for the silent seeds' cluster."""
+    if snapshot.unreachable and not any(view.has_joined for view in snapshot.views):
+        silent = some_are_silent(snapshot.unreachable)
+        raise UnreachableError(f"{snapshot.views[0].address}: {NOT_JOINED}; {silent.text}", silent.hint)
+    return snapshot
 
 
 def require_own_addresses(members: Iterable[Member]) -> None:

@@ -19,7 +19,7 @@ from ctl.commands.common import (
     target_options,
 )
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK, EXIT_UNREACHABLE, UsageError
-from ctl.execute.gather import gather
+from ctl.execute.gather import gather, require_joined
 from ctl.memory.execute import estimate_compression, scan_all
 from ctl.memory.plan import MemoryScan, PrefixCounter
 from ctl.memory.render import document, print_scan, scan_progress
@@ -95,6 +95,7 @@ async def _scan(
     where: ClusterTarget, scan: MemoryScan, elements: int, compression: bool, on_progress: Callable[[], None]
 ) -> None:
     async with where.fleet() as fleet:
-        await scan_all(fleet, await gather(fleet, where.seeds), scan, elements, on_progress)
+        snapshot = require_joined(await gather(fleet, where.seeds))
+        await scan_all(fleet, snapshot, scan, elements, on_progress)
         if compression:
             scan.compression_estimate = await estimate_compression(fleet, scan)

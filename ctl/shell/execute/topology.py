@@ -14,7 +14,7 @@ import trio
 
 from ctl.errors import UnreachableError
 from ctl.execute.fleet import Credentials
-from ctl.execute.gather import behind_proxy, hint_for, nobody_answers, reply_text
+from ctl.execute.gather import NOT_JOINED, behind_proxy, hint_for, nobody_answers, reply_text
 from ctl.execute.identity import IdentityError
 from ctl.pin import Answer, Pin
 from ctl.sentinel.execute.gather import MonitoredPrimary, ask_sentinel
@@ -26,7 +26,6 @@ from gossip.slots import SLOT_COUNT
 from node.resp.client import LinkError, ReplyError
 
 SENTINEL_PERIOD_S = 1.0
-_NOT_JOINED = "it has not joined a cluster"
 
 
 class Topology:
@@ -69,6 +68,12 @@ class Topology:
         """Whether a primary with slots is missing from `nodes`."""
         listed = {line.node_id for line in self.nodes.values()}
         return self.view is not None and not listed.issuperset(self.view.owners())
+
+    def outsider_called(self, name: str) -> Address | None:
+        """The seed with this address or port, if no member has either. It may not have joined yet."""
+        known = {each for node in self.nodes for each in (str(node), str(node.port))}
+        seeds = (seed for seed in self.seeds if name in (str(seed), str(seed.port)))
+        return None if name in known or len(self.seeds) == 1 else next(seeds, None)
 
     def has_failed(self, node: Address) -> bool:
         return node in self.nodes and self.nodes[node].failed
@@ -141,7 +146,7 @@ class Topology:
                 if not self.is_stale:
                     return
         if len(silent) == len(nodes):
-            if {*silent.values()} != {_NOT_JOINED}:
+            if {*silent.values()} != {NOT_JOINED}:
                 raise nobody_answers(silent)
             await self._ask_any(nodes[:1])
 
@@ -172,8 +177,8 @@ class Topology:
             return
         facts = parse_info(info.decode(errors="replace")) if isinstance(info, bytes) else {}
         view = NodeView(node, parse_cluster_nodes(lines.decode(errors="replace")), {}, facts)
-        if not (may_be_new or self.view or view.others or len(view.myself.slots) == SLOT_COUNT):
-            raise IdentityError(str(node), _NOT_JOINED)
+        if not (may_be_new or self.view or view.has_joined):
+            raise IdentityError(str(node), NOT_JOINED)
         if not self._pin.accepts([Answer(view.by_id, view.owners())]):  # a seed may lead elsewhere by now
             raise IdentityError(str(node), f"{OTHER_NODE}: {view.myself.node_id[:8]} instead of a member")
         self._learn(view)

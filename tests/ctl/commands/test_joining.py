@@ -88,6 +88,21 @@ def test_a_new_node_among_the_seeds_is_added(ctl: Any, tmp_path: Path) -> None:
         assert len(first.call("CLUSTER", "REPLICAS", first.node_id)) == 2
 
 
+def test_a_failover_leaves_a_new_node_among_the_seeds_alone(ctl: Any) -> None:
+    with Cluster(shards=1, replicas=2) as cluster:
+        members, new = cluster.nodes[:], cluster.start_node()
+        where = ("--addr", f"{new.address},{members[1].address}", "--yes")
+        ctl("failover", members[1].address, *where)
+        ctl("voters", "--auto", *where)
+        for lost in (members[0], members[2]):
+            lost.kill()
+        wait_until(
+            lambda: b"cluster_state:fail" in members[1].call("CLUSTER", "INFO"), "the majority is lost"
+        )
+        ctl("voters", "--force", *where)
+        assert new.call("CLUSTER", "NODES").count(b"\n") == 1
+
+
 def test_members_must_hear_a_joining_node_on_the_bus(
     ctl: Any, free_run: Callable[[int], int], unheard: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

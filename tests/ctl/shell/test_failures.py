@@ -16,6 +16,7 @@ def test_a_new_node_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_c
     member.call("SET", "a", 1)
     assert shell.replies(f"{first.address},{second.address},{member.address}", "DBSIZE") == [1]
     assert shell.replies(f"{first.address},{second.address}", "DBSIZE") == [0]
+    assert shell.replies(f"{first.address},{member.address}", "DBSIZE", "--node", first.address) == [0]
     second.kill()
     assert "not joined" in shell(f"{first.address},{second.address}", "FLUSHALL", status=3).stderr
 
