@@ -8,13 +8,14 @@ import trio
 
 from ctl.execute.identity import IdentityError
 from ctl.plan.proxy import PORT, TLS_PORT, TRANSACTIONS, has_transactions, proxy_addresses
-from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, not_run
+from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, Value, not_run
 from ctl.shell.execute.topology import Topology
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import LinkError, ReplyError
 
 BACKOFF_FACTOR = 10
 """A firewall makes each attempt time out, so `is_due` waits this many times as long as a failure took."""
+_KEYS_APART = "not executed; its node says: TRYAGAIN Multiple keys"
 
 
 class NoProxyError(ReplyError):
@@ -29,6 +30,15 @@ class NoProxyError(ReplyError):
 
 class SilentProxyError(NoAnswerError):
     """The request was not sent, because the proxy port does not answer."""
+
+
+class KeysApartError(ReplyError):
+    """The port has waited in vain for the end of a move that separates the keys. Nothing has run."""
+
+
+def require_keys_together(reply: Value) -> None:
+    if isinstance(reply, ReplyError) and _KEYS_APART in reply.text:
+        raise KeysApartError(reply.text)
 
 
 class ProxyPort:

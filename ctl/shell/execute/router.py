@@ -24,7 +24,7 @@ from ctl.shell.execute.connections import (
     not_run,
     unconfirmed,
 )
-from ctl.shell.execute.proxy import ProxyPort
+from ctl.shell.execute.proxy import ProxyPort, require_keys_together
 from ctl.shell.execute.topology import Topology
 from ctl.shell.plan.policies import ACROSS_SLOTS, BY_SLOT_NUMBER, DATABASE_WIDE, WRITING_SCRIPTS
 from ctl.shell.plan.table import Argv, Spec
@@ -147,7 +147,7 @@ class Router:
         async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Value]:
             used.append(connection := await (self.proxy.connect() if by_proxy else self.pool.get(node, argv)))
             try:
-                return await send(connection.pipeline, [argv], asking=asking)
+                replies = await send(connection.pipeline, [argv], asking=asking)
             except LinkError as error:
                 if spec.name == "shutdown" and isinstance(error, ConnectionLost):
                     return [b"OK"]
@@ -155,6 +155,9 @@ class Router:
                     raise
                 self.topology.suspect(node)
                 raise unconfirmed(error) from error
+            if by_proxy:
+                require_keys_together(replies[0])
+            return replies
 
         policy = RetryPolicy(Retries(self).pause, self._transient(spec), self.redirect_in)
         try:

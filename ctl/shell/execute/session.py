@@ -9,10 +9,10 @@ from functools import cache
 from ctl.errors import CtlError, UsageError
 from ctl.execute.gather import refused
 from ctl.plan.failover import find_one
-from ctl.shell.execute.connections import SETTINGS, NoAnswerError, Value, settings_in
+from ctl.shell.execute.connections import SETTINGS, Value, settings_in
 from ctl.shell.execute.fanout import broadcast, key_by_key
 from ctl.shell.execute.keyspace import on_all_keys
-from ctl.shell.execute.proxy import NoProxyError, SilentProxyError
+from ctl.shell.execute.proxy import KeysApartError, NoProxyError, SilentProxyError
 from ctl.shell.execute.router import Request, Router
 from ctl.shell.execute.subscriptions import STREAMS, Subscription
 from ctl.shell.execute.transaction import Transaction
@@ -39,7 +39,6 @@ _UNSUPPORTED = {
         ("client|reply", "psync", "replconf", "script|debug", "sync"), "it needs one reply to each command"
     ),
 }
-_KEYS_APART = "not executed; its node says: TRYAGAIN Multiple keys"
 _NOT_PIPELINED = {"exec", "multi", "reset", "shutdown", "unwatch", "watch"}.union(
     SETTINGS, STREAMS, WAITS, _UNSUPPORTED
 )
@@ -77,6 +76,8 @@ class Session:
             raise CtlError("cannot change nodes after MULTI or WATCH")
         if name is None:
             self.router.pinned = None
+        elif seed := self.topology.outsider_called(name):
+            self.router.pinned = seed
         elif view := await self.topology.members():
             member = find_one(ClusterSnapshot((view,), {}), name)
             if member.address is None:
@@ -183,8 +184,8 @@ class Session:
             try:
                 with suppress(NoProxyError, SilentProxyError):
                     return (await self.router.deliver(request, by_proxy=True))[0]
-            except NoAnswerError as error:
-                if request.spec.name not in SPLIT or _KEYS_APART not in error.text:
+            except KeysApartError:
+                if request.spec.name not in SPLIT:
                     raise
                 self._warn_once(f"a slot is half moved, so {request.spec.title} is not atomic")
                 return await key_by_key(self.router, request)

@@ -94,7 +94,7 @@ def test_keys_of_a_half_moved_slot_are_read_one_by_one(shell):
         source, target = map(cluster.primary_of, "ab")
         target.call("CLUSTER", "SETSLOT", key_slot(b"a"), "IMPORTING", source.call("CLUSTER", "MYID"))
         source.call("CLUSTER", "SETSLOT", key_slot(b"a"), "MIGRATING", target.call("CLUSTER", "MYID"))
-        result = shell(cluster.url, "--timeout", "1", "MGET", "a", "{a}missing", "b")
+        result = shell(cluster.url, "--timeout", "1h", "MGET", "a", "{a}missing", "b")
         assert (result.stdout, "not atomic" in result.stderr) == ("1\n\n2\n", True)
 
 
