@@ -514,6 +514,8 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
             await _replace_aof(context, member)
     if step.rewrite:
         await _rewrite_all(context, step, nodes, backward=backward)
+    elif "requirepass" in step.values and not backward:
+        await _note_acl_files(context, nodes)
     if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
     if context.local is not None and context.local.credentials.tls is not None:
@@ -541,10 +543,19 @@ async def _rewrite_all(
             await _rewrite_all(context, step, nodes[:at], backward=True)
             with suppress(CtlError):  # it may have saved its ACL file before it refused
                 await _rewrite(context, member, step.values)
-            hint = "All nodes have their former values again."
-            if context.verb == "set-config":
-                hint += " If their files are read-only, as under systemd, edit them and give --no-rewrite."
+            hint = (
+                "All nodes have their former values again. If their files are read-only, as under systemd, "
+                "edit them and use `set-config --no-rewrite`."
+            )
             raise RevertedError(error.text, hint, status=error.status) from error
+
+
+async def _note_acl_files(context: ChangeContext, nodes: list[Member]) -> None:
+    for member in nodes:
+        if (await readable_settings(context.fleet, _address_of(member), "aclfile")).get("aclfile"):
+            context.note_once(
+                "At a start, the ACL file overrides requirepass. Edit it too, or call ACL SAVE."
+            )
 
 
 def _has_aof(values: Mapping[str, str]) -> bool:
@@ -590,6 +601,9 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
             await _set_back(context, step, nodes[:at])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values
                 raise
+            if is_among(member, (SENTINELS,)):  # one that cannot save keeps the values that it refuses
+                with suppress(CtlError):
+                    await _set_back(context, step, [member])
             raise RevertedError(error.text, "Nothing was changed.", status=error.status) from error
         if is_unchecked:
             await _try_certificate(context, step, nodes[: at + 1])

@@ -24,6 +24,8 @@ def failed_nodes(inspection: Inspection) -> Iterator[Finding]:
         severity: Severity = "warning" if member.is_primary and not member.line.slots else "error"
         if member.failed_by:
             explanation, action = _if_failed(snapshot, member, is_stuck=is_stuck)
+            if _may_be_overridden(snapshot, member):
+                explanation += " If --takeover or --force replaced it as a voter, it must never run again."
             accusers = count(len(member.failed_by), "node")
             yield Finding(
                 severity,
@@ -84,11 +86,6 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> 
     forget = f"{FIX} --forget {member.name}"
     if not member.line.slots:
         remove = forget if is_stuck else removal(snapshot, [member])
-        if _may_be_overridden(snapshot, member):
-            return (
-                "It serves no slots. A voter that --takeover or --force has replaced must never run again.",
-                f"If it was one, or will never return: {remove}. Otherwise restart it.",
-            )
         return "It serves no slots.", f"Restart it. Only if it will never return: {remove}"
     able = [replica for replica in snapshot.replicas_of(member.node_id) if replica.healthy]
     if able and is_stuck:

@@ -51,6 +51,16 @@ def test_a_dry_run_has_the_nodes_check_the_values(ctl: Any, create: Create, serv
     assert send(port, "GET a") == "kept"
 
 
+def test_a_new_node_does_not_pass_for_the_cluster_of_silent_seeds(
+    ctl: Any, free_port: Callable[[], int]
+) -> None:
+    with Cluster(shards=1, replicas=0) as cluster:
+        new = cluster.start_node().address
+        for line in ("call DBSIZE", "memory", "autopilot --pause"):
+            assert "not joined" in ctl(*line.split(), f"--addr={new},127.0.0.1:{free_port()}", status=3)
+        assert "PONG" in ctl("call", "PING", f"--addr={new}")
+
+
 @contextmanager
 def unwritable(file: Path) -> Iterator[None]:
     """Even for root."""
@@ -76,6 +86,13 @@ def test_a_node_that_cannot_save_a_setting_undoes_it_everywhere(
     ctl("stop")
     ctl("start")
     assert send(port + 1, "GET a") == "kept"
+
+
+def test_a_password_that_an_acl_file_would_override_is_noted(ctl: Any, tmp_path: Path) -> None:
+    (users := tmp_path / "users.acl").touch()
+    with Cluster(shards=1, replicas=0, config={"aclfile": str(users)}) as cluster:
+        change = ("requirepass", "secret", "--no-rewrite", "--yes")
+        assert "ACL SAVE" in " ".join(ctl("set-config", "--addr", cluster.nodes[0].address, *change).split())
 
 
 def test_a_node_that_cannot_save_a_setting_stops_no_rollback(
