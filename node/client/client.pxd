@@ -91,6 +91,7 @@ cdef class Client:
     cdef int reply_version
     cdef readonly bint in_unit  # its command runs in a transaction, script or module, and must not block
     cdef bint in_script
+    cdef readonly bint has_admitted_keys  # the call being routed names only keys that were routed here with its script
     cdef bint in_reserved_unit  # which passed its checks when it was reserved: see node.dispatch.reservations
     cdef bint has_restored_in_script  # so its scripts wait for memory as RESTORE does
     cdef PyObject* command  # its last, or NULL

@@ -84,6 +84,7 @@ class Client:
     reply: Encoder
     limits: Limits
     in_unit: bool
+    has_admitted_keys: bool
     may_block: bool
     in_subscriber_mode: bool
     blocked: Block | None

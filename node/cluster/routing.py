@@ -146,12 +146,12 @@ class Router:
                 return TRYAGAIN  # another shard may serve it by now, and a running script cannot wait
             target = state.migrating.get(slot)
             # A script's declared keys were here when it began, though it may have deleted them since.
-            if target is None or (asking and client.in_unit and not _spans(client, command, argv, keys)):
+            if target is None or (client.has_admitted_keys and not _spans(client, command, argv, keys)):
                 return None
             return self._migrating(client, command, argv, slot, keys, target)
         may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
         if slot in state.importing and may_import and (asking or command.flags & Flag.ASKING):
-            missing = not self._is_admitted(client, asking) and (
+            missing = not client.has_admitted_keys and (
                 (len(set(keys)) > 1 and self._count_keys(client, command, keys, client.now_ms) < len(keys))
                 or self._lacks_linked_key(client, command, slot, keys)
             )
@@ -165,14 +165,6 @@ class Router:
             self.moved += [None] * (at + 1 - len(self.moved))
             self.moved[at] = reply
         return reply
-
-    def _is_admitted(self, client: Client, asking: bool) -> bool:
-        """Whether the keys were routed here with the running script, which may have deleted them since.
-
-        Without a record, a script's call may be `asking` at a target even for keys that it has not declared.
-        """
-        record = self._core.record
-        return asking and client.in_unit and record is not None and record.is_active
 
     def _lacks_linked_key(self, client: Client, command: Command, slot: int, keys: list[bytes]) -> bool:
         """Whether a key that the request's keys refer to may be on the other side, or on its way there."""

@@ -247,12 +247,14 @@ cdef class ScriptCalls(Commands):
             return 0
         cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
         # A key that the script has not declared may be in flight, or on the other side of an open slot.
-        cdef bint is_undeclared = not is_served and not _declares_keys(run, call), is_own_slot = call.slot == run.slot
-        cdef bint is_unchecked = is_undeclared and self._dispatcher.effects.guard.is_on
-        cdef bint is_refused = not is_served and self._dispatcher.checks.route(call, call.slot, is_own_slot and not is_undeclared)
-        if is_refused and is_own_slot and is_undeclared and not is_unchecked and call.error.start[0] == c"M":
-            call.error.size = 0  # MOVED: as in Redis, a target without a record serves it
-            is_refused = self._dispatcher.checks.route(call, call.slot, True)
+        cdef bint is_declared = is_served or _declares_keys(run, call), is_refused = False
+        cdef bint is_unchecked = not is_declared and self._dispatcher.effects.guard.is_on
+        if not is_served:
+            call.client.has_admitted_keys = is_declared and call.slot == run.slot
+            try:  # as in Redis, a target without a record also serves undeclared keys
+                is_refused = self._dispatcher.checks.route(call, call.slot, call.slot == run.slot and not is_unchecked)
+            finally:
+                call.client.has_admitted_keys = False
         if is_refused:
             with gil:
                 return call.fail(_in_script(call.error.start[:call.error.size], call.command))

@@ -389,6 +389,23 @@ def test_a_script_replaces_its_declared_key_in_an_open_slot(ends: tuple[Server, 
         source.call("EVAL", script, 1, "{c}key", "{c}undeclared")
 
 
+def test_a_script_replaces_its_declared_key_on_the_target(ends: tuple[Server, Server]) -> None:
+    source, target = ends
+    open_slot(source, target)
+    script = "redis.call('DEL', KEYS[2]) return redis.call('RENAME', KEYS[1], ARGV[1])"
+    with Connection(target.port, None, {}, 60) as client:
+
+        def ask(*request: object) -> bytes:
+            return client.exchange(("ASKING",), request)[1]
+
+        ask("SET", "{c}new", "new")
+        ask("SET", "{c}old", "old")
+        assert ask("EVAL", script, 2, "{c}new", "{c}old", "{c}old") == b"+OK\r\n"
+        assert ask("GET", "{c}old") == b"$3\r\nnew\r\n"
+        ask("SET", "{c}new", "newer")
+        assert b"undeclared keys" in ask("EVAL", script, 2, "{c}new", "{c}old", "{c}undeclared")
+
+
 def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callable[..., Cluster]) -> None:
     """CANCELSLOTMIGRATIONS: the source goes on, the target and its replica keep nothing."""
     cluster = make_cluster(2, 1)
