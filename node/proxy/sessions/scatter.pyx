@@ -71,10 +71,10 @@ cdef class Scatter:
             while (parts := self._divide()):
                 if type(parts) is not list:
                     yield parts
-                elif len(parts) > 1 and self.on_done is None and self._session.spans_slots() and _foreign_link(parts) is None:
+                elif len(parts) > 1 and self._is_atomic(parts):
                     yield from self._run_isolated(parts)
                 elif (failures := self._take_answers(parts, (yield self._ask_apart(parts)))):
-                    yield from self._recover_apart(failures)
+                    yield from self._recover_apart(failures, self.on_done is None and not self._is_atomic(parts))
             reply = self._pieces.reply(False)
         except PartFailedError as failed:
             reply = failed.reply[:len(failed.reply) - 2] + _OTHERS_CHANGED if self._is_write and self._has_run else failed.reply
@@ -103,6 +103,9 @@ cdef class Scatter:
             if not reply.startswith((b"-UNCONFIRMED", b"-CLUSTERDOWN", TOO_LARGE)):
                 reply = aborted_by(reply)
         yield reply or self._session.client.reply.null_array
+
+    cdef bint _is_atomic(self, list parts) except -1:
+        return self.on_done is None and self._session.spans_slots() and _foreign_link(parts) is None
 
     # Finding the nodes
 
@@ -177,10 +180,10 @@ cdef class Scatter:
                 self.on_done(parts[at], self.asks)
         return failures
 
-    def _recover_apart(self, list failures):
+    def _recover_apart(self, list failures, bint may_run_by_key):
         checked([error for _, error in failures if not refusal_in(error)])
         for part, error in failures:
-            if error.startswith(b"-TRYAGAIN") and self.on_done is None:
+            if error.startswith(b"-TRYAGAIN") and may_run_by_key:
                 yield partial(self._run_by_key, part)
                 continue
             yield from self._recover(part, refusal_in(error))

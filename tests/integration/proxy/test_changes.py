@@ -123,6 +123,19 @@ def test_requests_for_keys_on_both_sides_of_a_move_wait_for_its_end(cluster, at)
     assert sorted(scanner.next()[1]) == [b"{c}1", b"{c}2"]
 
 
+@pytest.mark.parametrize("others", [("{c}1", "{c}2", "g"), ("{c}1", "{c}2", "a")], ids=["one owner", "two"])
+def test_an_atomic_request_is_not_run_key_by_key_beside_a_half_moved_slot(start_cluster, others):
+    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    client = cluster.connect(0, ("MSET", *[each for key in others for each in (key, "old")]))
+    open_slot(cluster)
+    migrate(cluster, "{c}1")
+    client.post(("MSET", *[each for key in others for each in (key, "new")]))
+    wait_until(lambda: "errorstat_TRYAGAIN" in cluster.admins[1].info("errorstats"))
+    assert cluster.connect(2).pipeline(*[("GET", key) for key in others]) == [b"old"] * 3
+    migrate(cluster, "{c}2")
+    assert (client.next(), client.ask("MGET", *others)) == (b"OK", [b"new"] * 3)
+
+
 def test_a_refused_request_is_not_repeated_after_a_later_write_to_its_key(start_cluster):
     cluster = start_cluster()
     client = cluster.connect(0, ("MSET", "{c}1", 1, "{c}2", 2))
