@@ -44,7 +44,8 @@ class NodeContext:
 
 def create_context(config: Config, log: Log, clock: Clock, loop: EventLoop) -> NodeContext:
     """Creates the context of a node that has no data and no clients yet."""
-    stats, server_state, changes, policy = Stats(), ServerState(), Changes(), Policy()
+    stats, server_state, changes = Stats(), ServerState(), Changes()
+    policy = Policy(server_state)
     errors = InternalErrors(log, stats, log.die)
     timers = Timers(clock, loop.end_turn)
     return NodeContext(

@@ -56,10 +56,13 @@ cdef bint _is_over(Request request, const char* record) noexcept nogil:
 
 
 cdef bint _is_gone(Request request, char* record) noexcept nogil:
-    """Whether the key has expired; if so, it is deleted or hidden now."""
+    """Whether the key has expired; if so, it is deleted or hidden now. A transaction may still need one of a reserved slot."""
+    if not _is_over(request, record):
+        return False
     cdef const char* key = key_of(record)
     cdef size_t size = key_bytes(record)
-    return _is_over(request, record) and request.db.expire(record, request.db.slot_for(key, size), hash_of(key, size))
+    cdef int slot = request.db.slot_for(key, size)
+    return request.db.policy.state.is_reserved(slot, True) or request.db.expire(record, slot, hash_of(key, size))
 
 
 cdef inline bint _has_keys(Request request, int slot) noexcept nogil:

@@ -2,6 +2,7 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
+from node.base.state cimport ServerState
 from node.engine.core.crc16 cimport slot_in
 from node.engine.core.limits cimport Limits
 from node.engine.keyspace.changes cimport Changes
@@ -17,6 +18,7 @@ cdef class Policy:
     cdef public bint imports  # another server decides when keys expire: see node.housekeeping.import_mode
     cdef public bint is_replica
     cdef readonly UseClock uses
+    cdef ServerState state  # knows which slots are reserved
 
 
 cdef class Keyspace:

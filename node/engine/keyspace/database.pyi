@@ -1,6 +1,7 @@
 from typing import Any
 
 from node.base.size_limits import Limits
+from node.base.state import ServerState
 from node.engine.keyspace.changes import Changes
 from node.engine.keyspace.slots import Slots
 from node.engine.keyspace.use_clock import UseClock
@@ -13,6 +14,7 @@ class Policy:
     imports: bool
     is_replica: bool
     uses: UseClock
+    def __init__(self, state: ServerState | None = None) -> None: ...
 
 class Keyspace:
     changes: Changes

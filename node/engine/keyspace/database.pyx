@@ -19,7 +19,8 @@ import random
 cdef class Policy:
     """When keys expire, by role and settings, and the clock for their use; shared by all of a node's databases."""
 
-    def __init__(self):
+    def __init__(self, ServerState state=None):
+        self.state = ServerState() if state is None else state
         self.expires = self.would_expire = self.active_expiry = True
         self.uses = UseClock(random.Random())
 

@@ -299,6 +299,7 @@ def test_a_watched_key_does_not_expire_while_it_is_reserved(cluster):
     expiry_ms = client.ask("PEXPIRETIME", key)
     with held_up(cluster, client, INCREMENTS):
         wait_until(lambda: time.time() * 1000 > expiry_ms + 200)
+        cluster.admins[in_order(cluster)[0]].pipeline(("SCAN", 0), ("RANDOMKEY",))
     assert sorted(client.next()) == [1, 1, 11]
     assert client.ask("EXISTS", key) == 0
 
