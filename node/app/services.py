@@ -452,6 +452,7 @@ class Services:
         cluster = Cluster(
             self.context,
             watches=self.watches,
+            reservations=self.reservations,
             pubsub=self.pubsub,
             faults=self.faults,
             tls=self.tls,

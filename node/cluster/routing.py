@@ -18,13 +18,15 @@ from gossip.core import Core
 from gossip.member import Member
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import slots_of
+from node.base.state import StateFlag
 from node.client.client import Client
 from node.client.transaction import key_databases, reads_by_pattern, spans_databases
 from node.cluster.endpoints import audience
 from node.config import table as directives
-from node.config.config import Config
+from node.context import NodeContext
 from node.dataset.database import Database
 from node.dispatch.checks import SlotMark, moved_index
+from node.dispatch.reservations import Reservations
 from node.registry.command import Command
 from node.registry.spec import Flag
 
@@ -51,17 +53,30 @@ def copy_error(core: Core) -> bytes:
 
 
 class Router:
-    """Keys that MIGRATE may still deliver get no ASK: those `in_flight`, and those of slots `in_doubt`."""
+    """A key gets ASK only if it cannot turn up again, here or at the target.
 
-    def __init__(self, core: Core, config: Config, count_keys: CountKeys, linked_keys: LinkedKeys) -> None:
+    MIGRATE may still deliver those `in_flight`, and those of slots `in_doubt`. A transaction finds the keys
+    as of its reservation, and a script or transaction that is still running may create what it has deleted.
+    """
+
+    def __init__(
+        self,
+        core: Core,
+        context: NodeContext,
+        reservations: Reservations,
+        count_keys: CountKeys,
+        linked_keys: LinkedKeys,
+    ) -> None:
         self._core = core
-        self._config = config
+        self._config = context.config
+        self._server_state = context.server_state
+        self._reservations = reservations
         self._count_keys = count_keys
         self._linked_keys = linked_keys
         self.moved: list[bytes | None] = []
         self.on_change: list[Callable[[], None]] = []  # called in the middle of a change, and often
         self._moved_version = core.version
-        config.on_change_of(_ENDPOINT_DIRECTIVES, self._changed)
+        self._config.on_change_of(_ENDPOINT_DIRECTIVES, self._changed)
         self.served = bytearray(SLOT_COUNT)
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = self._migrating_slots = SlotSet()
@@ -221,7 +236,8 @@ class Router:
         if _spans(client, command, argv, keys) or self._lacks_linked_key(client, command, slot, keys):
             return TRYAGAIN
         # With a record, an expired key gets no ASK before it is deleted: a successor would still have it.
-        here = self._count_keys(client, command, keys, client.now_ms if self._core.record is None else 0)
+        expired_ms = self._reservations.expiry_time_ms(client.now_ms) if self._core.record is None else 0
+        here = self._count_keys(client, command, keys, expired_ms)
         named = list(zip(key_databases(client, command, len(keys)), keys, strict=True))
         sent = [(db, key) for db, key in named if slot in self.in_doubt or (db.index, key) in self.in_flight]
         # A script has not waited for its undeclared keys. Even a read changes one if a field is due.
@@ -233,7 +249,7 @@ class Router:
             # The copy of an expired key may outlive it, and a watch on one would not see it leave.
             due = named if command.name == b"WATCH" else sent
             return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in due) else None
-        if here or sent:
+        if here or sent or (StateFlag.BUSY in self._server_state and not client.in_unit):
             return TRYAGAIN
         if client.origin_id and client.in_transaction and command.is_queued and not client.in_unit:
             return None  # a proxy would take the whole transaction along, so EXEC or _RESERVE decides

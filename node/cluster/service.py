@@ -66,6 +66,7 @@ from node.cluster.settings import FOLLOWED, bus_port, core_settings
 from node.config import table as directives
 from node.context import NodeContext
 from node.dispatch.pubsub import PubSub
+from node.dispatch.reservations import Reservations
 from node.dispatch.watches import Watches
 from node.persistence.aof.writer import AofWriter
 from node.replication.service import Replication
@@ -92,6 +93,7 @@ class Cluster:
         context: NodeContext,
         *,
         watches: Watches,
+        reservations: Reservations,
         pubsub: PubSub,
         faults: Faults,
         tls: Tls,
@@ -170,7 +172,7 @@ class Cluster:
         )
         self.cut: frozenset[str] = frozenset()  # fault injection: the ids of nodes we are cut off from
         self._dropped_type = -1  # see `drop_type`
-        self.router = Router(self.core, context.config, count_keys, linked_keys)
+        self.router = Router(self.core, context, reservations, count_keys, linked_keys)
         context.config.on_change_of(FOLLOWED, self._settings_changed)
         context.config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         context.config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)

@@ -389,6 +389,20 @@ def test_a_script_replaces_its_declared_key_in_an_open_slot(ends: tuple[Server, 
         source.call("EVAL", script, 1, "{c}key", "{c}undeclared")
 
 
+def test_a_key_that_a_running_script_has_deleted_gets_no_ask(ends: tuple[Server, Server]) -> None:
+    """The script may create it again, and hide what was written at the target."""
+    source, target = ends
+    source.call("CONFIG", "SET", "busy-reply-threshold", 10)
+    source.call("SET", "c", 1)
+    open_slot(source, target)
+    script = "redis.call('DEL', KEYS[1]) while true do end"
+    with Connection(source.port, None, {}, 60) as client, Connection(source.port, None, {}, 60) as looper:
+        looper.send(("EVAL", script, 1, "c"))
+        wait_until(lambda: client.exchange(("PING",))[0].startswith(b"-BUSY"), "the script runs")
+        assert {reply[:9] for reply in client.exchange(("INCR", "c"), ("WATCH", "c"))} == {b"-TRYAGAIN"}
+        source.kill()
+
+
 def test_a_script_replaces_its_declared_key_on_the_target(ends: tuple[Server, Server]) -> None:
     source, target = ends
     open_slot(source, target)

@@ -304,6 +304,24 @@ def test_a_watched_key_does_not_expire_while_it_is_reserved(cluster):
     assert client.ask("EXISTS", key) == 0
 
 
+@pytest.mark.extended
+def test_a_key_that_expires_while_it_is_reserved_gets_no_ask(start_cluster):
+    """Else one client could renew a lock here, and another take it at the target."""
+    cluster = start_cluster(*ON)
+    source, target, _ = in_order(cluster)
+    key, slot, reader = KEYS[source], key_slot(KEYS[source].encode()), cluster.direct(source)
+    cluster.admins[target].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[source])
+    client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10, "EX", 8))
+    cluster.admins[source].ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[target])
+    expiry_ms = client.ask("PEXPIRETIME", key)
+    with held_up(cluster, client, transaction(*INCREMENTS[1:-1], ("PERSIST", key))):
+        wait_until(lambda: time.time() * 1000 > expiry_ms + 200)
+        reader.post(("GET", key))
+        cluster.admins[source].ask("PING")
+    assert sorted(client.next()) == [1, 1, 1, 11]
+    assert reader.next() == b"11"
+
+
 def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
     client, first = cluster.connect(3), in_order(cluster)[0]
     owner, looper = cluster.admins[first], cluster.direct(first)
