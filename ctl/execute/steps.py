@@ -529,25 +529,25 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
 async def _rewrite_all(
     context: ChangeContext, step: Configure, nodes: list[Member], *, backward: bool
 ) -> None:
-    """A node may never be able to save. So a refusal undoes the step at once, and stops no rollback."""
-    for at, member in enumerate(nodes):
+    """A node may never be able to save. So its refusal stops neither the others nor a rollback."""
+    refusals: list[CtlError] = []
+    for member in nodes:
         try:
             await _rewrite(context, member, step.values)
         except CtlError as error:
             if not isinstance(error.__cause__, ReplyError):
                 raise
-            if backward:
-                context.note(f"{error.text}. Check that its file has the former values.")
-                continue
-            await _configure(context, replace(step, rewrite=False), backward=True)
-            await _rewrite_all(context, step, nodes[:at], backward=True)
-            with suppress(CtlError):  # it may have saved its ACL file before it refused
-                await _rewrite(context, member, step.values)
-            hint = (
-                "All nodes have their former values again. If their files are read-only, as under systemd, "
-                "edit them and use `set-config --no-rewrite`."
-            )
-            raise RevertedError(error.text, hint, status=error.status) from error
+            refusals.append(error)
+    if refusals and not backward:
+        program = context.deployment.program
+        raise CtlError(
+            "; ".join(error.text for error in refusals),
+            "All nodes run with the new values, but these would lose them in a restart. Make their files "
+            f"writable, and `{program} resume`. Under systemd, run `{program} rollback` instead, then edit "
+            "the files and use `set-config --no-rewrite`.",
+        )
+    for refusal in refusals:
+        context.note(f"{refusal.text}. Check that its file has the former values.")
 
 
 async def _note_acl_files(context: ChangeContext, nodes: list[Member]) -> None:

@@ -72,15 +72,17 @@ def unwritable(file: Path) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("more", [(), ("requirepass", "secret")])
-def test_a_node_that_cannot_save_a_setting_undoes_it_everywhere(
+def test_a_node_that_cannot_save_a_setting_stops_no_rollback(
     ctl: Any, create: Create, more: tuple[str, ...]
 ) -> None:
     port = create(2, 0)
     files = [ctl.directory / str(each) / "node.conf" for each in (port, port + 1)]
+    where = (f"--addr=127.0.0.1:{port}", "--yes")
     for file in files:
         with unwritable(file):
-            said = ctl("set-config", f"--addr=127.0.0.1:{port}", "timeout", "5000", *more, "--yes", status=1)
-        assert "--no-rewrite" in said
+            assert "--no-rewrite" in ctl("set-config", "timeout", "5000", *more, *where, status=1)
+            login = [f"--password={each}" for each in more[1:]]
+            assert "Check that its file" in " ".join(ctl("rollback", *where, *login).split())
         assert [send(each, "CONFIG GET timeout") for each in (port, port + 1)] == [["timeout", "0"]] * 2
         assert not [each for each in files if "timeout 5000" in each.read_text()]
     ctl("stop")
@@ -88,28 +90,24 @@ def test_a_node_that_cannot_save_a_setting_undoes_it_everywhere(
     assert send(port + 1, "GET a") == "kept"
 
 
+def test_a_setting_that_one_node_cannot_save_stays_in_effect_until_resume(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    files = [ctl.directory / str(each) / "node.conf" for each in (port, port + 1)]
+    where = (f"--addr=127.0.0.1:{port}", "--yes")
+    for value, (broken, other) in enumerate((files, files[::-1]), 5000):
+        with unwritable(broken):
+            ctl("set-config", "timeout", str(value), *where, status=1)
+        assert {send(each, "CONFIG GET timeout")[1] for each in (port, port + 1)} == {str(value)}
+        assert f"timeout {value}" in other.read_text()
+        ctl("resume", *where)
+        assert f"timeout {value}" in broken.read_text()
+
+
 def test_a_password_that_an_acl_file_would_override_is_noted(ctl: Any, tmp_path: Path) -> None:
     (users := tmp_path / "users.acl").touch()
     with Cluster(shards=1, replicas=0, config={"aclfile": str(users)}) as cluster:
         change = ("requirepass", "secret", "--no-rewrite", "--yes")
         assert "ACL SAVE" in " ".join(ctl("set-config", "--addr", cluster.nodes[0].address, *change).split())
-
-
-def test_a_node_that_cannot_save_a_setting_stops_no_rollback(
-    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def fail(*_arguments: object, **_options: object) -> None:
-        raise CtlError("stopped by the test")
-
-    port = create(1, 0)
-    address = f"--addr=127.0.0.1:{port}"
-    with monkeypatch.context() as patch:
-        patch.setattr(ChangeRunner, "_verify", fail)
-        ctl("set-config", address, "timeout", "500", "--yes", status=1)
-    with unwritable(ctl.directory / str(port) / "node.conf"):
-        assert "Check that its file" in " ".join(ctl("rollback", address, "--yes").split())
-    assert send(port, "CONFIG GET timeout") == ["timeout", "0"]
-    ctl("set-config", address, "hz", "20", "--yes")
 
 
 @pytest.mark.parametrize(
