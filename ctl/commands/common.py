@@ -123,7 +123,7 @@ class ClusterTarget:
 
     def without_outsiders(self, found: ClusterSnapshot) -> ClusterTarget:
         """Drops the seeds that have not joined, such as new nodes at the addresses of lost ones."""
-        clusters = clusters_in(found)
+        clusters = [each for each in clusters_in(found) if any(view.has_joined for view in each.views)]
         if len(clusters) != 1 or len(clusters[0].views) == len(found.views):
             return self
         return replace(self, seeds=tuple(view.address for view in clusters[0].views))

@@ -76,7 +76,7 @@ class Session:
             raise CtlError("cannot change nodes after MULTI or WATCH")
         if name is None:
             self.router.pinned = None
-        elif seed := self.topology.outsider_called(name):
+        elif seed := await self.topology.outsider_called(name):
             self.router.pinned = seed
         elif view := await self.topology.members():
             member = find_one(ClusterSnapshot((view,), {}), name)

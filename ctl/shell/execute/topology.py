@@ -26,6 +26,7 @@ from gossip.slots import SLOT_COUNT
 from node.resp.client import LinkError, ReplyError
 
 SENTINEL_PERIOD_S = 1.0
+_NO_CLUSTER = "it is a single server"
 
 
 class Topology:
@@ -48,6 +49,7 @@ class Topology:
         self.unsharded = range(0)
         self._candidates = list(seeds)
         self._pin = Pin()
+        self._is_secure = credentials.tls is not None
         self._keeps_home = False
         self._pool = Pool(credentials)
         self._lock = trio.Lock()
@@ -69,11 +71,16 @@ class Topology:
         listed = {line.node_id for line in self.nodes.values()}
         return self.view is not None and not listed.issuperset(self.view.owners())
 
-    def outsider_called(self, name: str) -> Address | None:
-        """The seed with this address or port, if no member has either. It may not have joined yet."""
-        known = {each for node in self.nodes for each in (str(node), str(node.port))}
-        seeds = (seed for seed in self.seeds if name in (str(seed), str(seed.port)))
-        return None if name in known or len(self.seeds) == 1 else next(seeds, None)
+    async def outsider_called(self, name: str) -> Address | None:
+        """The seed with this address or port, if no member has either, and it has not joined a cluster."""
+        if len(self.seeds) == 1 or any(name in (str(node), str(node.port)) for node in self.nodes):
+            return None
+        for seed in (seed for seed in self.seeds if name in (str(seed), str(seed.port))):
+            with suppress(LinkError, ReplyError, ValueError):
+                [lines] = await (await self._pool.get(seed)).call(("CLUSTER", "NODES"))
+                if not NodeView(seed, parse_cluster_nodes(reply_text(lines)), {}, {}).has_joined:
+                    return seed
+        return None
 
     def has_failed(self, node: Address) -> bool:
         return node in self.nodes and self.nodes[node].failed
@@ -115,7 +122,7 @@ class Topology:
             return self.view
         try:
             [info] = await (await self._pool.get(self.home)).call(("INFO", "cluster"))
-            if node := behind_proxy(self.home, info, secure=self.credentials.tls is not None):
+            if node := behind_proxy(self.home, info, secure=self._is_secure):
                 [lines] = await (await self._pool.get(node)).call(("CLUSTER", "NODES"))
                 return NodeView(node, parse_cluster_nodes(reply_text(lines)), {}, {})
         except (LinkError, ReplyError) as error:
@@ -146,12 +153,12 @@ class Topology:
                 if not self.is_stale:
                     return
         if len(silent) == len(nodes):
-            if {*silent.values()} != {NOT_JOINED}:
+            if {*silent.values()} - {NOT_JOINED, _NO_CLUSTER}:
                 raise nobody_answers(silent)
             await self._ask_any(nodes[:1])
 
     async def _ask(self, node: Address, *, may_be_new: bool) -> None:
-        """A new node at the address of a lost one must not pass for the cluster of the other seeds."""
+        """A new server at the address of a lost node must not pass for the cluster of the other seeds."""
         connection = await self._pool.get(node)
         [hello] = await connection.call(("HELLO", 2))
         if isinstance(hello, ReplyError) and hello.code == "DENIED":
@@ -164,6 +171,10 @@ class Topology:
             is_cluster = fields_of(hello).get(b"mode") == b"cluster"
             if self.view and not is_cluster:
                 raise IdentityError(str(node), f"{OTHER_NODE}: a single server instead of a member")
+            if not (is_cluster or may_be_new):
+                [info] = await connection.call(("INFO", "cluster"))
+                if isinstance(info, bytes) and not behind_proxy(node, info, secure=self._is_secure):
+                    raise IdentityError(str(node), _NO_CLUSTER)
             self.is_cluster = is_cluster
             if not self.is_cluster:
                 self.home = node

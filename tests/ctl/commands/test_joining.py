@@ -88,9 +88,12 @@ def test_a_new_node_among_the_seeds_is_added(ctl: Any, tmp_path: Path) -> None:
         assert len(first.call("CLUSTER", "REPLICAS", first.node_id)) == 2
 
 
-def test_a_failover_leaves_a_new_node_among_the_seeds_alone(ctl: Any) -> None:
+@pytest.mark.parametrize("has_old_keys", [False, True])
+def test_a_failover_leaves_a_new_node_among_the_seeds_alone(ctl: Any, has_old_keys: bool) -> None:
     with Cluster(shards=1, replicas=2) as cluster:
         members, new = cluster.nodes[:], cluster.start_node()
+        if has_old_keys:  # whose slots it would claim
+            new.call("CLUSTER", "ADDSLOTS", 1, 2)
         where = ("--addr", f"{new.address},{members[1].address}", "--yes")
         ctl("failover", members[1].address, *where)
         ctl("voters", "--auto", *where)

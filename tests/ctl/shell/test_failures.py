@@ -21,6 +21,18 @@ def test_a_new_node_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_c
     assert "not joined" in shell(f"{first.address},{second.address}", "FLUSHALL", status=3).stderr
 
 
+def test_a_single_server_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_cluster):
+    member = shoal_cluster.primary_of("a")
+    member.call("SET", "a", 1)
+    with Node() as single:
+        seeds = f"{single.address},{member.address}"
+        assert shell.replies(seeds, "DBSIZE") == [1]
+        member.kill()
+        single.call("SET", "own", 1)
+        shell(seeds, "FLUSHALL", status=3)
+        assert single.call("DBSIZE") == 1
+
+
 def test_a_session_survives_a_failover(piped, shoal_cluster):
     url, primary = shoal_cluster.url, shoal_cluster.primary_of("1")  # it has database 1
     session, transaction, blocked = piped(url), piped(url), piped(url, "BLPOP", "1", "0")

@@ -88,6 +88,14 @@ def test_a_node_that_refuses_a_fieldset_serves_on_without_its_former_fields(pipe
             node.call("ACL", "SETUSER", "default", "+@all")
 
 
+def test_a_proxy_port_among_the_seeds_does_not_pass_for_a_node(shell, url, started):
+    shell.replies(url, "SET a 1; SET b 2")
+    proxy, node = f"127.0.0.1:{started.proxy_port}", started.nodes[0].address
+    for seeds in (f"{proxy},{node}", f"{node},{proxy}"):
+        assert "no node" in shell(seeds, "--node", proxy, "FLUSHALL", status=2).stderr
+    assert shell.replies(url, "DBSIZE") == [2]
+
+
 def test_keys_of_a_half_moved_slot_are_read_one_by_one(shell):
     with Cluster(shards=2, replicas=0, proxy=True, config={"cluster-proxy-timeout": 100}) as cluster:
         shell.replies(cluster.url, "SET a 1; SET b 2")
