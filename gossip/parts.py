@@ -55,6 +55,7 @@ class Parts:
         self.outgoing = Sender(ctx)
         self.links = BusLinks(ctx)
         self.epochs = Epochs(ctx)
+        self.detector = FailureDetector(ctx, self.outgoing, self.links)
         # Nodes that start together do not ping together.
         first_ms = ctx.now_ms + ctx.rng.randrange(PERIOD_MS)
         heartbeats = self._heartbeats = Heartbeats(ctx, self.outgoing, first_ms)
@@ -67,7 +68,6 @@ class Parts:
         self._roles = RoleChanges(ctx, self.outgoing, self._manual, self.enrolment)
         presence = LivenessCheck(ctx)
         self._voter = Voter(ctx, self.outgoing, presence, self.copies)
-        self.detector = FailureDetector(ctx, self.outgoing, self.links, self._voter.may_have_replaced)
         self.candidate = Candidate(
             ctx,
             outgoing=self.outgoing,

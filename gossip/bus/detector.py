@@ -33,8 +33,6 @@ Source: the Redis cluster specification, "Failure detection" and "Heartbeat and 
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from gossip.bus.links import BusLinks
 from gossip.bus.sender import Sender, open_links
 from gossip.context import Context, TimedTask
@@ -48,13 +46,10 @@ VERDICT_MS_PER_MEMBER = 20
 
 
 class FailureDetector:
-    def __init__(
-        self, ctx: Context, outgoing: Sender, links: BusLinks, may_have_replaced: Callable[[Member], bool]
-    ) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, links: BusLinks) -> None:
         self._ctx = ctx
         self._outgoing = outgoing
         self._links = links
-        self._may_have_replaced = may_have_replaced
         self._verdicts: dict[Member, int] = {}  # those that nobody has broadcast, and when we will
 
     # one member's deadline
@@ -239,10 +234,6 @@ class FailureDetector:
         A replica, or a primary without slots, is cleared at once. A primary that still owns slots after twice
         the node timeout was not replaced, so it is cleared too; before that, a failover may be in progress.
         A primary that reports that it serves has been confirmed by a majority, so the verdict is outdated.
-
-        A voter gives no vote against a primary that answers it. So unless it has voted already, its verdict
-        only keeps that primary from being confirmed, and it clears it. A replica that votes needs the verdict
-        to stand, should its primary turn out to be alone.
         """
         ctx = self._ctx
         if not member.slots:
@@ -250,8 +241,6 @@ class FailureDetector:
             why = f"{what} is reachable again."
         elif member.says_ok:
             why = "is reachable again and serves its slots."
-        elif ctx.me.votes and not (same_shard(member, ctx.me) or self._may_have_replaced(member)):
-            why = "is reachable again and this node has not voted to replace it."
         elif ctx.now_ms - member.failed_ms > UNDO_TIMEOUTS * ctx.settings.node_timeout_ms:
             why = "is reachable again and nobody is serving its slots after some time."
         else:

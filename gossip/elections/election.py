@@ -8,8 +8,7 @@ claim to any slot is older than the owner's config epoch and, where writes are c
 fewer siblings than the voter does (`gossip.unrecorded.enrolment`). The vote is on disk before it is sent.
 While the primary still answers the voter, the vote is postponed; it is given once the primary stops
 answering, if still needed (the request may arrive before the voter notices that its link to the dead primary
-is closed). If the primary then answers a PING, the voter clears its verdict and drops the vote. So a
-candidate whose primary came back and went away again repeats its request.
+is closed).
 
 A request counts only in its own stage of the voter set; in a new stage the candidate starts over. A candidate
 that is a named voter asks itself too, by the same rules. Its own vote does not keep it from voting for a
@@ -274,7 +273,6 @@ class ElectionAttempt(SiblingPoll):
     rank: int = 0
     epoch: int = 0
     asked_ms: int = 0
-    last_asked_ms: int = 0  # later than `asked_ms` if the request was repeated
     spare: list[Member] = field(default_factory=list)
     request: AuthRequest | None = None
     votes: dict[int, set[NodeId]] = field(default_factory=dict)
@@ -553,9 +551,7 @@ class Candidate:
     def _count_votes(self, attempt: ElectionAttempt, *, manual: bool) -> None:
         ctx = self._ctx
         end_ms = attempt.asked_ms + self._timeout_ms + 1
-        was_back = not manual and attempt.primary.data_received_ms > attempt.last_asked_ms
-        is_gone_again = was_back and not self._presence.answers(attempt.primary)
-        if ctx.state.current_epoch > attempt.epoch or ctx.me.contests or is_gone_again:
+        if ctx.state.current_epoch > attempt.epoch or ctx.me.contests:
             self._collided(attempt)
         again_ms = self._turn_ms(attempt, manual=manual) if attempt.ready_ms else end_ms
         if ctx.now_ms >= end_ms:
@@ -591,7 +587,7 @@ class Candidate:
         if ctx.settings.confirming_replicas:
             attempt.is_standing = True
             ctx.candidacy |= MessageFlag.STANDING
-        attempt.ready_ms, attempt.last_asked_ms = 0, ctx.now_ms
+        attempt.ready_ms = 0
         self._note_request(attempt.epoch, attempt.primary)
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {attempt.epoch}.")
         audience, attempt.spare = self._audience(), []

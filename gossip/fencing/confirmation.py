@@ -12,7 +12,7 @@ answered. The rules for an answer:
 - It is a PONG to a PING sent after the gap. A link keeps order, so PONGs to earlier PINGs are skipped.
 - Its gossip does not flag us as failing. (Shoal nodes report this to a failed receiver, redis-server to a
   suspected one.) A peer that flags us is asked again after ASK_AGAIN_MS, or later if many do. It clears the
-  flag when it hears from us, or, if it may have voted against us, after twice the node timeout.
+  flag when it hears from us, or when nobody has replaced us within twice the node timeout.
   The leader of a shard with a record ignores the flag: its lease shows that it has not been replaced.
 - If its current epoch is greater than ours was before the gap, an election has taken place somewhere and we
   may not have the result yet. We then also wait for the rejoin delay.

@@ -132,8 +132,9 @@ def test_a_failed_primary_with_no_replica_is_confirmed_when_it_is_taken_back(clu
     cluster.freeze(a)
     cluster.until(lambda: b.sees(a).failed and c.sees(a).failed, 5_000)
     wake(cluster, a)
+    cluster.run(100)
     assert a.core.down is DownReason.PAUSED
-    cluster.until(lambda: a.core.ok and b.core.ok, SETTINGS.node_timeout_ms)
+    cluster.until(lambda: a.core.ok and b.core.ok, 10_000)
 
 
 def test_the_pause_is_no_evidence_against_the_others(cluster: InstantCluster) -> None:

@@ -191,25 +191,15 @@ def test_a_failed_replica_is_cleared_at_once(cluster: InstantCluster) -> None:
 
 def test_a_failed_primary_with_slots_is_cleared_after_twice_the_timeout(cluster: InstantCluster) -> None:
     """A primary that does not serve is cleared when, after N times the timeout, there is no promotion."""
-    _, b, c, d, replica = cluster.cluster(4, 1, SETTINGS.replace(replica_no_failover=True))[:5]
+    a, b, c, d = cluster.cluster(4)
     cluster.kill(d)
     cluster.until(lambda: not c.core.ok, SETTINGS.node_timeout_ms)
     cluster.run(SETTINGS.node_timeout_ms)
-    cluster.say(b, replica, Fail(b.header(), c.id))
+    cluster.say(b, a, Fail(b.header(), c.id))
     cluster.run(2 * SETTINGS.node_timeout_ms)
-    assert replica.sees(c).failed
-    cluster.until(lambda: not replica.sees(c).failed, SETTINGS.node_timeout_ms)
-    assert replica.logged("nobody is serving its slots after some time.")
-
-
-def test_a_voter_that_has_not_voted_clears_a_primary_when_it_answers(cluster: InstantCluster) -> None:
-    """The verdict came just as it restarted. Nobody will replace it, so it should be confirmed."""
-    a, b, c = cluster.cluster(3, settings=SETTINGS.replace(node_timeout_ms=15_000))
-    cluster.kill(c)
-    cluster.until(lambda: a.sees(c).failed and b.sees(c).failed, 10_000)
-    c = cluster.restart(c)
-    cluster.until(lambda: a.core.ok and b.core.ok and c.core.ok, 2_500)
-    assert a.logged("is reachable again and this node has not voted to replace it.")
+    assert a.sees(c).failed
+    cluster.until(lambda: not a.sees(c).failed, SETTINGS.node_timeout_ms)
+    assert a.logged("nobody is serving its slots after some time.")
 
 
 def test_a_failed_primary_that_serves_is_cleared_when_it_answers(cluster: InstantCluster) -> None:

@@ -10,7 +10,7 @@ import pytest
 from gossip.admin import FailoverMode
 from gossip.effects import PersistEpochs, Send
 from gossip.elections.election import RANK_DELAY_MS, SHARD_DELAY_MS
-from gossip.messages import AuthAck, AuthRequest, Fail, Message, MessageFlag, MessageType, Ping
+from gossip.messages import AuthAck, AuthRequest, Fail, Message, MessageFlag, Ping
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
@@ -95,36 +95,6 @@ def test_a_vote_that_waits_is_dropped_when_the_epoch_is_over(
     cluster.say(c, b, Ping(c.header()._replace(current_epoch=11), c.sent(Ping)[-1].type))
     cluster.kill(a)
     assert b.sent(AuthAck) == []
-
-
-def test_a_voter_that_has_voted_keeps_the_verdict(cluster: InstantCluster, quiet: list[Resident]) -> None:
-    """The winner may not have announced itself yet, so its vote must not also confirm the old primary."""
-    a, b, c, replica_of_a = quiet[:4]
-    fail(cluster, a, b, c)
-    assert ask(cluster, replica_of_a, b, 10)
-    cluster.cut((a := cluster.restart(a), c))
-    cluster.run(20_000)
-    assert b.sees(a).failed
-    assert not a.core.ok
-
-
-def test_a_primary_that_dies_again_during_the_election_is_replaced(
-    cluster: InstantCluster,
-) -> None:
-    """The voters have dropped their postponed votes, so the replica must ask again."""
-    a, b, c, replica = cluster.cluster(3, 1)[:4]
-    a = cluster.restart(a)
-    cluster.run(200)
-    cluster.cut((a, replica))
-    replica.host.link = StreamState.LOST
-    cluster.say(b, replica, Fail(b.header(), a.id))
-    cluster.until(lambda: b.logged("postponed") and c.logged("postponed"), 1_000)
-    cluster.until(lambda: not (b.sees(a).failed or c.sees(a).failed), 600)
-    assert not a.core.ok
-    cluster.heal()
-    cluster.say(a, replica, Ping(a.header(), MessageType.PING))
-    cluster.kill(a)
-    cluster.until(lambda: replica.me.is_primary, 500)
 
 
 def test_a_forced_request_does_not_ask_for_the_primary(
