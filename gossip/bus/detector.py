@@ -4,9 +4,9 @@
     healthy ──connections refused (see below)─────▶ pfail
     pfail ──it answers──▶ healthy         failed ──it answers, and `_clear_if_due` agrees──▶ healthy
 
-A member has a deadline of its own only while we wait for its PONG or have no link to it;
-`gossip.bus.heartbeats` says when it is pinged. Anything received from a member proves it alive, but only a
-PONG on our own link ends a wait.
+A member has a deadline of its own only while we wait for its PONG, have no link to it, or keep a verdict
+although it answers; `gossip.bus.heartbeats` says when else it is pinged. Anything received from a member
+proves it alive, but only a PONG on our own link ends a wait.
 
 Suspicion (`pfail`) is local, and every heartbeat reports it. A voter's report about a member is kept for
 twice the node timeout. A member has failed when we suspect it ourselves and the reports, including ours if
@@ -67,6 +67,8 @@ class FailureDetector:
             self._links.close(member.link)
         if member.link is None and not member.no_address:
             self._links.connect(member)
+        if member.failed and not member.ping_sent_ms and ctx.now_ms >= self._verdict_ends_ms(member):
+            self._outgoing.ping(member.link)
         if self._may_go_stale(member):
             ctx.timers.by(member, self._links.stale_at_ms(member))
         if not member.ping_sent_ms or member.unreachable:
@@ -228,6 +230,9 @@ class FailureDetector:
         member.failed_ms = ctx.now_ms
         ctx.save_news(member)
 
+    def _verdict_ends_ms(self, member: Member) -> int:
+        return member.failed_ms + UNDO_TIMEOUTS * self._ctx.settings.node_timeout_ms + 1
+
     def _clear_if_due(self, member: Member) -> None:
         """A failed member answers again.
 
@@ -241,9 +246,10 @@ class FailureDetector:
             why = f"{what} is reachable again."
         elif member.says_ok:
             why = "is reachable again and serves its slots."
-        elif ctx.now_ms - member.failed_ms > UNDO_TIMEOUTS * ctx.settings.node_timeout_ms:
+        elif ctx.now_ms >= self._verdict_ends_ms(member):
             why = "is reachable again and nobody is serving its slots after some time."
         else:
+            ctx.timers.by(member, self._verdict_ends_ms(member))  # the next heartbeat may be much later
             return
         ctx.log(LogLevel.NOTICE, f"Clear FAIL state for node {member.label}: {why}")
         member.failed = False

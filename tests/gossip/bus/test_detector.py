@@ -198,7 +198,8 @@ def test_a_failed_primary_with_slots_is_cleared_after_twice_the_timeout(cluster:
     cluster.say(b, a, Fail(b.header(), c.id))
     cluster.run(2 * SETTINGS.node_timeout_ms)
     assert a.sees(c).failed
-    cluster.until(lambda: not a.sees(c).failed, SETTINGS.node_timeout_ms)
+    cluster.run(2)
+    assert not a.sees(c).failed
     assert a.logged("nobody is serving its slots after some time.")
 
 
