@@ -55,8 +55,8 @@ def copy_error(core: Core) -> bytes:
 class Router:
     """A key gets ASK only if it cannot turn up again, here or at the target.
 
-    MIGRATE may still deliver those `in_flight`, and those of slots `in_doubt`. A transaction finds the keys
-    as of its reservation, and a script or transaction that is still running may create what it has deleted.
+    MIGRATE may still deliver those `in_flight`, and those of slots `in_doubt`. A busy script, or a
+    transaction that has reserved the slot, may create a key that was here when it was admitted.
     """
 
     def __init__(
@@ -167,7 +167,7 @@ class Router:
         may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
         if slot in state.importing and may_import and (asking or command.flags & Flag.ASKING):
             missing = not client.has_admitted_keys and (
-                (len(set(keys)) > 1 and self._count_keys(client, command, keys, client.now_ms) < len(keys))
+                (len(set(keys)) > 1 and self._count_unexpired(client, command, keys) < len(keys))
                 or self._lacks_linked_key(client, command, slot, keys)
             )
             return TRYAGAIN if missing or _spans(client, command, argv, keys) else None
@@ -180,6 +180,10 @@ class Router:
             self.moved += [None] * (at + 1 - len(self.moved))
             self.moved[at] = reply
         return reply
+
+    def _count_unexpired(self, client: Client, command: Command, keys: list[bytes]) -> int:
+        """Counting deletes expired keys, and a transaction needs them as of its reservation."""
+        return self._count_keys(client, command, keys, self._reservations.expiry_time_ms(client.now_ms))
 
     def _lacks_linked_key(self, client: Client, command: Command, slot: int, keys: list[bytes]) -> bool:
         """Whether a key that the request's keys refer to may be on the other side, or on its way there."""
@@ -236,8 +240,10 @@ class Router:
         if _spans(client, command, argv, keys) or self._lacks_linked_key(client, command, slot, keys):
             return TRYAGAIN
         # With a record, an expired key gets no ASK before it is deleted: a successor would still have it.
-        expired_ms = self._reservations.expiry_time_ms(client.now_ms) if self._core.record is None else 0
-        here = self._count_keys(client, command, keys, expired_ms)
+        if self._core.record is None:
+            here = self._count_unexpired(client, command, keys)
+        else:
+            here = self._count_keys(client, command, keys, 0)
         named = list(zip(key_databases(client, command, len(keys)), keys, strict=True))
         sent = [(db, key) for db, key in named if slot in self.in_doubt or (db.index, key) in self.in_flight]
         # A script has not waited for its undeclared keys. Even a read changes one if a field is due.
@@ -249,7 +255,8 @@ class Router:
             # The copy of an expired key may outlive it, and a watch on one would not see it leave.
             due = named if command.name == b"WATCH" else sent
             return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in due) else None
-        if here or sent or (StateFlag.BUSY in self._server_state and not client.in_unit):
+        may_be_created = StateFlag.BUSY in self._server_state or self._reservations.may_write_to(slot)
+        if here or sent or (may_be_created and not client.in_unit):
             return TRYAGAIN
         if client.origin_id and client.in_transaction and command.is_queued and not client.in_unit:
             return None  # a proxy would take the whole transaction along, so EXEC or _RESERVE decides

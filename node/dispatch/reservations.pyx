@@ -262,6 +262,9 @@ cdef class Reservations:
         else:
             self._state.flags &= ~SLOTS_RESERVED
 
+    def may_write_to(self, int slot):
+        return self._state.is_reserved(slot, False)
+
     def has_writes(self):
         """Whether a transaction may yet write, even while the node is paused."""
         return any([(<Grant> grant).is_exclusive for grant in self._granted.values()])

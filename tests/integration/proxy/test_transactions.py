@@ -322,6 +322,33 @@ def test_a_key_that_expires_while_it_is_reserved_gets_no_ask(start_cluster):
     assert reader.next() == b"11"
 
 
+def test_a_slot_that_is_reserved_for_writing_sends_no_ask(start_cluster):
+    """The transaction may create a key that has expired since it was routed."""
+    cluster = start_cluster(*ON)
+    source, target, _ = in_order(cluster)
+    key, slot, admin = KEYS[source], key_slot(KEYS[source].encode()), cluster.admins[source]
+    client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10))
+    cluster.admins[target].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[source])
+    admin.ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[target])
+    with held_up(cluster, client, INCREMENTS):
+        assert admin.ask("INCR", f"{{{key}}}missing").startswith("-TRYAGAIN")
+    assert sorted(client.next()) == [1, 1, 11]
+    assert admin.ask("INCR", f"{{{key}}}missing").startswith("-ASK")
+
+
+@pytest.mark.extended
+def test_no_read_deletes_a_key_that_a_read_only_transaction_has_watched(cluster):
+    first = in_order(cluster)[0]
+    key, reader = KEYS[first], cluster.direct(first)
+    client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10, "EX", 8), ("WATCH", key))
+    expiry_ms = client.ask("PEXPIRETIME", key)
+    with held_up(cluster, client, transaction(*(("GET", each) for each in KEYS))):
+        wait_until(lambda: time.time() * 1000 > expiry_ms + 200)
+        reader.post(("EXISTS", key))
+        cluster.admins[first].ask("PING")
+    assert (client.next()[first], reader.next()) == (b"10", 0)
+
+
 def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
     client, first = cluster.connect(3), in_order(cluster)[0]
     owner, looper = cluster.admins[first], cluster.direct(first)
