@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 
-from ctl.errors import CtlError, UsageError
+from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.gather import refused
 from ctl.plan.failover import find_one
 from ctl.shell.execute.connections import SETTINGS, Value, settings_in
@@ -57,7 +57,11 @@ class Session:
 
     async def start(self, *, node: str | None, db: int, resp3: bool) -> None:
         """Raises CtlError."""
-        await self.topology.refresh()
+        try:
+            await self.topology.refresh()
+        except UnreachableError:
+            if not (node and await self.topology.outsider_called(node)):
+                raise
         await self.pin(node)
         await self.topology.update()
         for is_wanted, command in ((resp3, "HELLO 3"), (db, f"SELECT {db}")):

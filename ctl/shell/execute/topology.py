@@ -26,7 +26,8 @@ from gossip.slots import SLOT_COUNT
 from node.resp.client import LinkError, ReplyError
 
 SENTINEL_PERIOD_S = 1.0
-_NO_CLUSTER = "it is a single server"
+_SINGLE = "it is a single server"
+_SINGLE_OR_PROXY = "it is a single server or a proxy port"
 
 
 class Topology:
@@ -76,11 +77,24 @@ class Topology:
         if len(self.seeds) == 1 or any(name in (str(node), str(node.port)) for node in self.nodes):
             return None
         for seed in (seed for seed in self.seeds if name in (str(seed), str(seed.port))):
-            with suppress(LinkError, ReplyError, ValueError):
-                [lines] = await (await self._pool.get(seed)).call(("CLUSTER", "NODES"))
-                if not NodeView(seed, parse_cluster_nodes(reply_text(lines)), {}, {}).has_joined:
-                    return seed
+            if await self._why_outsider(seed) in (NOT_JOINED, _SINGLE):
+                return seed
         return None
+
+    async def _why_outsider(self, seed: Address) -> str:
+        """Why a seed is neither a cluster's member nor the proxy port of one; empty if it may be."""
+        with suppress(LinkError, ReplyError, ValueError):
+            connection = await self._pool.get(seed)
+            info, lines = await connection.call(("INFO", "cluster"), ("CLUSTER", "NODES"))
+            if node := behind_proxy(seed, info, secure=self._is_secure):
+                [lines] = await (await self._pool.get(node)).call(("CLUSTER", "NODES"))
+            elif isinstance(lines, ReplyError):
+                return (
+                    _SINGLE if isinstance(info, bytes) and b"cluster_enabled:0" in info else _SINGLE_OR_PROXY
+                )
+            if not NodeView(seed, parse_cluster_nodes(reply_text(lines)), {}, {}).has_joined:
+                return NOT_JOINED
+        return ""
 
     def has_failed(self, node: Address) -> bool:
         return node in self.nodes and self.nodes[node].failed
@@ -153,9 +167,10 @@ class Topology:
                 if not self.is_stale:
                     return
         if len(silent) == len(nodes):
-            if {*silent.values()} - {NOT_JOINED, _NO_CLUSTER}:
+            servers = [node for node in nodes if silent[node] in (_SINGLE, _SINGLE_OR_PROXY)]
+            if not servers and {*silent.values()} != {NOT_JOINED}:
                 raise nobody_answers(silent)
-            await self._ask_any(nodes[:1])
+            await self._ask_any((servers or nodes)[:1])
 
     async def _ask(self, node: Address, *, may_be_new: bool) -> None:
         """A new server at the address of a lost node must not pass for the cluster of the other seeds."""
@@ -163,18 +178,21 @@ class Topology:
         [hello] = await connection.call(("HELLO", 2))
         if isinstance(hello, ReplyError) and hello.code == "DENIED":
             raise hello
+        mode = fields_of(hello).get(b"mode") if isinstance(hello, list) else None
+        if (
+            mode == b"standalone"
+            and not (may_be_new or self.view)
+            and (why := await self._why_outsider(node))
+        ):
+            raise IdentityError(str(node), why)
         self.is_stale = False
         if not self.table.specs:
             [commands] = await connection.call(("COMMAND",))
             self.table = CommandTable(commands if isinstance(commands, list) else ())
         if isinstance(hello, list):
-            is_cluster = fields_of(hello).get(b"mode") == b"cluster"
+            is_cluster = mode == b"cluster"
             if self.view and not is_cluster:
                 raise IdentityError(str(node), f"{OTHER_NODE}: a single server instead of a member")
-            if not (is_cluster or may_be_new):
-                [info] = await connection.call(("INFO", "cluster"))
-                if isinstance(info, bytes) and not behind_proxy(node, info, secure=self._is_secure):
-                    raise IdentityError(str(node), _NO_CLUSTER)
             self.is_cluster = is_cluster
             if not self.is_cluster:
                 self.home = node

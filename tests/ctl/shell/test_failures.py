@@ -19,6 +19,7 @@ def test_a_new_node_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_c
     assert shell.replies(f"{first.address},{member.address}", "DBSIZE", "--node", first.address) == [0]
     second.kill()
     assert "not joined" in shell(f"{first.address},{second.address}", "FLUSHALL", status=3).stderr
+    assert shell.replies(f"{first.address},{second.address}", "DBSIZE", "--node", first.address) == [0]
 
 
 def test_a_single_server_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_cluster):
@@ -27,10 +28,11 @@ def test_a_single_server_among_the_seeds_does_not_pass_for_the_cluster(shell, sh
     with Node() as single:
         seeds = f"{single.address},{member.address}"
         assert shell.replies(seeds, "DBSIZE") == [1]
+        assert shell.replies(seeds, "DBSIZE", "--node", single.address) == [0]
+        single.call("ACL", "SETUSER", "default", "-@dangerous")
+        assert shell.replies(seeds, "DBSIZE") == [1]
         member.kill()
-        single.call("SET", "own", 1)
-        shell(seeds, "FLUSHALL", status=3)
-        assert single.call("DBSIZE") == 1
+        assert shell.replies(seeds, "DBSIZE") == [0]  # this may be a list of single servers
 
 
 def test_a_session_survives_a_failover(piped, shoal_cluster):
