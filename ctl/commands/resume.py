@@ -2,38 +2,56 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import click
 
 from ctl.commands.change import ChangeOptions, accept_data_option, journal_option, run_and_report, run_options
-from ctl.commands.common import Verb, maxmemory_option
+from ctl.commands.common import Decorated, Verb, maxmemory_option
 from ctl.commands.unfinished import find_unfinished, nothing_unfinished, with_journal_passwords
+from ctl.errors import UsageError
 from ctl.execute.change import resume
+from ctl.plan.change import Change, Configure
 from ctl.render.change import print_plan
 from ctl.render.console import stderr
 
 
+def no_rewrite_option(function: Decorated) -> Decorated:
+    text = "Finish a change of settings without saving it in the nodes' configuration files."
+    return click.option("--no-rewrite", is_flag=True, help=text)(function)
+
+
 @click.command("resume", cls=Verb, example="ctl cluster resume")
+@no_rewrite_option
 @journal_option
 @maxmemory_option
 @accept_data_option
 @run_options
-def command(**options: Any) -> None:
+def command(no_rewrite: bool, **options: Any) -> None:
     """Finish an interrupted change.
 
     Follows the journal of the ctl that started the change. On another machine, where there is no journal, it
     finishes slot moves that are still open.
     """
-    resume_change(with_journal_passwords(ChangeOptions.of(options)))
+    resume_change(with_journal_passwords(ChangeOptions.of(options)), no_rewrite=no_rewrite)
 
 
-def resume_change(opts: ChangeOptions) -> None:
+def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
     """Implements `resume` for both clusters and sentinels. Raises CtlError."""
     found = find_unfinished(opts)
     if found is None:
         nothing_unfinished(opts)
         return
+    if no_rewrite:
+        found = replace(found, change=_without_rewrites(found.change))
     if not opts.as_json:
         print_plan(stderr(), found.change)
     run_and_report(opts, lambda on_event: resume(opts.location, found, on_event))
+
+
+def _without_rewrites(change: Change) -> Change:
+    if not any(isinstance(step, Configure) for step in change.steps):
+        raise UsageError(f"--no-rewrite does not apply to {change.verb}", "Leave it out.")
+    steps = (replace(step, rewrite=False) if isinstance(step, Configure) else step for step in change.steps)
+    return replace(change, steps=tuple(steps))

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import click
 
 from ctl.commands.change import ChangeOptions, accept_data_option, journal_option, run_and_report, run_options
-from ctl.commands.common import Verb, confirm, maxmemory_option
+from ctl.commands.common import Verb, confirm, maxmemory_option, run
 from ctl.commands.unfinished import find_unfinished, nothing_unfinished, with_journal_passwords
 from ctl.execute.change import rollback
+from ctl.plan.change import Change, Configure
+from ctl.plan.set_config import memory_risks
 from ctl.render.change import print_plan
 from ctl.render.console import stderr
 
@@ -35,6 +38,16 @@ def undo(opts: ChangeOptions) -> None:
         nothing_unfinished(opts)
         return
     if not opts.as_json:
-        print_plan(stderr(), found.change)
+        print_plan(stderr(), replace(found.change, risks=(*found.change.risks, *_risks(opts, found.change))))
     confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)
     run_and_report(opts, lambda on_event: rollback(opts.location, found, on_event))
+
+
+def _risks(opts: ChangeOptions, change: Change) -> list[str]:
+    """Clients may have used the room that a new maxmemory has given them."""
+    former = [each for step in change.steps if isinstance(step, Configure) for each in step.before.values()]
+    if not any(values.keys() & {"maxmemory", "maxmemory-policy"} for values in former):
+        return []
+    snapshot = run(opts.location.look)
+    risks = {risk for values in former for risk in memory_risks(snapshot, values)}
+    return [f"After the rollback: {risk}" for risk in sorted(risks)]

@@ -149,8 +149,8 @@ def check_may_begin(change: Change, snapshot: ClusterSnapshot, others: list[Unfi
 
 def require_finished(change: Change, others: list[UnfinishedChange], program: str) -> None:
     """Raises CtlError if one of `others` must be finished before `change`. An unfinished move of slots allows
-    a new or restarted replica, which it may be waiting for. So does a change of the voters. A node that is
-    to leave may first have to give up a vote that an override has given it.
+    a new or restarted replica, which it may be waiting for. So do changes of the voters and of
+    settings. A node that is to leave may first have to give up a vote that an override has given it.
     """
     every_step = range(len(change.steps))
     for other in others:
@@ -159,7 +159,7 @@ def require_finished(change: Change, others: list[UnfinishedChange], program: st
             isinstance(step, Move) for step in left
         )
         is_voting = all(isinstance(step, SetVoters) for step in other.change.steps)
-        if (is_moving or is_voting) and adds_replica(change):
+        if (is_moving or is_voting or other.change.verb == "set-config") and adds_replica(change):
             continue
         if change.verb == "voters" and other.change.verb in ("add-node", "remove-node"):
             continue

@@ -512,18 +512,18 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
         earlier = step.values if backward else step.before[member.node_id]
         if _has_aof(earlier) and not _has_aof(wanted[member.node_id]):
             await _replace_aof(context, member)
-    if step.rewrite:
-        await _rewrite_all(context, step, nodes, backward=backward)
-    elif "requirepass" in step.values and not backward:
-        await _note_acl_files(context, nodes)
-    if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
-        await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
     if context.local is not None and context.local.credentials.tls is not None:
         renamed: dict[tuple[str, str], str] = {}
         for node, values in wanted.items():
             former = step.values if backward else step.before[node]
             renamed |= {(name, former[name]): value for name, value in values.items()}
         context.local = local_growth.with_files(context.local, renamed)
+    if step.rewrite:
+        await _rewrite_all(context, step, nodes, backward=backward)
+    elif "requirepass" in step.values and not backward:
+        await _note_acl_files(context, nodes)
+    if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
+        await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
 
 
 async def _rewrite_all(
@@ -539,12 +539,12 @@ async def _rewrite_all(
                 raise
             refusals.append(error)
     if refusals and not backward:
-        program = context.deployment.program
+        login = " Log in with the new password." if "requirepass" in step.values else ""
         raise CtlError(
             "; ".join(error.text for error in refusals),
             "All nodes run with the new values, but these would lose them in a restart. Make their files "
-            f"writable, and `{program} resume`. Under systemd, run `{program} rollback` instead, then edit "
-            "the files and use `set-config --no-rewrite`.",
+            f"writable, and `{context.deployment.program} resume`. Under systemd, edit the files yourself "
+            f"and add --no-rewrite.{login}",
         )
     for refusal in refusals:
         context.note(f"{refusal.text}. Check that its file has the former values.")

@@ -7,15 +7,16 @@ from typing import Any
 import click
 
 from ctl.commands.common import Verb
-from ctl.commands.resume import resume_change
+from ctl.commands.resume import no_rewrite_option, resume_change
 from ctl.sentinel.commands.change import SentinelChangeOptions, watched_run_options
 
 
 @click.command("resume", cls=Verb, example="ctl sentinel resume")
+@no_rewrite_option
 @watched_run_options
-def command(**options: Any) -> None:
+def command(no_rewrite: bool, **options: Any) -> None:
     """Finish an interrupted change.
 
     Follows the journal of the ctl that started the change.
     """
-    resume_change(SentinelChangeOptions.of(options))
+    resume_change(SentinelChangeOptions.of(options), no_rewrite=no_rewrite)

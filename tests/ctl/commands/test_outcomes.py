@@ -103,6 +103,29 @@ def test_a_setting_that_one_node_cannot_save_stays_in_effect_until_resume(ctl: A
         assert f"timeout {value}" in broken.read_text()
 
 
+def test_more_memory_that_cannot_be_saved_is_kept_without_a_rewrite(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--node-option=maxmemory=10mb", "--node-option=maxmemory-policy=allkeys-lru")
+    where, file = f"--addr=127.0.0.1:{port}", ctl.directory / str(port) / "node.conf"
+    with unwritable(file):
+        ctl("set-config", "maxmemory", "100mb", where, "--yes", status=1)
+        send(port, "SETRANGE big 20000000 x")
+        assert "evict keys at once" in " ".join(ctl("rollback", where, status=2).split())
+        ctl("resume", "--no-rewrite", where)
+    assert send(port, "DBSIZE") == 2
+    assert "100mb" not in file.read_text()
+    ctl("set-config", "hz", "20", where, "--yes")
+
+
+def test_a_replica_is_added_while_a_setting_is_not_saved(ctl: Any, create: Create) -> None:
+    """It may replace the node whose disk has failed."""
+    port = create(1, 0)
+    with unwritable(ctl.directory / str(port) / "node.conf"):
+        ctl("set-config", "timeout", "5000", f"--addr=127.0.0.1:{port}", "--yes", status=1)
+    ctl("add-node", "--replica", "--yes")
+    ctl("resume")
+    assert [send(each, "CONFIG GET timeout")[1] for each in (port, port + 1)] == ["5000"] * 2
+
+
 def test_a_password_that_an_acl_file_would_override_is_noted(ctl: Any, tmp_path: Path) -> None:
     (users := tmp_path / "users.acl").touch()
     with Cluster(shards=1, replicas=0, config={"aclfile": str(users)}) as cluster:
