@@ -47,7 +47,8 @@ def command(
 
     async def ask() -> dict[str, Reply]:
         async with where.fleet() as fleet:
-            chosen = select(require_joined(await gather(fleet, where.seeds)), node)
+            snapshot = await gather(fleet, where.seeds, with_outsiders=True)
+            chosen = select(require_joined(snapshot), node)
             require_own_addresses(chosen)
             # A lost member may have no address, or one that is another member's now.
             at = {m.address: m for m in sorted(chosen, key=lambda m: m.reachable)}

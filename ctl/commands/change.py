@@ -174,7 +174,7 @@ def make_change(opts: ChangeOptions, planner: Planner) -> None:
 
     async def plan() -> Change:
         async with opts.where.fleet() as fleet:
-            snapshot = await gather(fleet, opts.where.seeds)
+            snapshot = await gather(fleet, opts.where.seeds, with_outsiders=True)
             require_own_addresses(snapshot.members)
             return await planner(fleet, snapshot)
 

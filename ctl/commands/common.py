@@ -394,7 +394,7 @@ def require_created(cluster: LocalCluster) -> None:
 async def look(where: ClusterTarget, *, patience_s: float | None = None) -> ClusterSnapshot:
     """Takes a snapshot of the cluster; `patience_s` is passed to `gather`. Raises UnreachableError."""
     async with where.fleet() as fleet:
-        return await gather(fleet, where.seeds, patience_s=patience_s)
+        return await gather(fleet, where.seeds, patience_s=patience_s, with_outsiders=True)
 
 
 def run(

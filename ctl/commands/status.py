@@ -73,5 +73,5 @@ def command(
 
 async def _look(where: ClusterTarget) -> tuple[ClusterSnapshot, AutopilotStatus]:
     async with where.fleet() as fleet:
-        snapshot = await gather(fleet, where.seeds, patience_s=GLANCE_S)
+        snapshot = await gather(fleet, where.seeds, patience_s=GLANCE_S, with_outsiders=True)
         return snapshot, await read_status(fleet, snapshot)

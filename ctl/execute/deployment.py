@@ -47,7 +47,7 @@ class Deployment:
 
     async def look(self, seeds: Iterable[Address], *, patience_s: float | None = None) -> ClusterSnapshot:
         """Takes a snapshot, as `gather` does. Raises UnreachableError."""
-        return await gather(self.fleet, seeds, patience_s=patience_s)
+        return await gather(self.fleet, seeds, patience_s=patience_s, with_outsiders=True)
 
     def config_command(self, _node: Address) -> tuple[str, ...]:
         """The command that precedes GET and SET for this node's directives."""

@@ -158,7 +158,7 @@ async def carry_out(where: ChangeTarget, change: Change, fleet: Fleet, on_event:
         on_event(Waiting(missing))
 
     if changes_topology(change.steps):
-        await require_surviving_copies(fleet, await gather(fleet, where.seeds))
+        await require_surviving_copies(fleet, await gather(fleet, where.seeds, with_outsiders=True))
     if any(isinstance(step, AssignSlots) for step in change.steps):
         looked = await _with_hidden(fleet, await inspect(fleet, where.seeds))
         require_same_owners(change, looked.snapshot)
@@ -234,7 +234,7 @@ async def _lock_if_possible(
     say: Callable[[str], None],
 ) -> AsyncIterator[Callable[[], None]]:
     """Takes the cluster's lock. Runs without it if the cluster refuses writes, as a broken one may."""
-    snapshot = await gather(fleet, seeds)
+    snapshot = await gather(fleet, seeds, with_outsiders=True)
     if not can_lock(snapshot):
         on_event(
             Note(

@@ -97,17 +97,20 @@ async def past_proxy(fleet: Fleet, address: Address) -> Address:
 
 
 async def gather(
-    fleet: Fleet, seeds: Iterable[Address], *, patience_s: float | None = None
+    fleet: Fleet, seeds: Iterable[Address], *, patience_s: float | None = None, with_outsiders: bool = False
 ) -> ClusterSnapshot:
     """The views of the seeds and of every node that they know, and that those know. A member is unreachable
     if another node answers at its address. For `patience_s` see `gather_only`.
+
+    A seed that has not joined the others may claim slots and hold old keys. So it is left out, except
+    `with_outsiders`, for the verbs that report it or make it join.
 
     Raises UnreachableError when none answers, or the seeds are in different clusters or not in that of
     their pin.
     """
     seeds = list(seeds)
     found = await _explore(fleet, seeds, patience_s, lambda address: address)
-    cluster = _one_cluster(found, {seed.expected.id for seed in seeds if seed.expected})
+    cluster = _one_cluster(found, {seed.expected.id for seed in seeds if seed.expected}, with_outsiders)
     require_pinned(seeds, (Answer(view.by_id, view.owners()) for view in cluster.views))
     return cluster
 
@@ -158,14 +161,14 @@ async def _explore(
     return ClusterSnapshot(tuple([await _by_ip(fleet, view) for view in views.values()]), unreachable)
 
 
-def _one_cluster(found: ClusterSnapshot, known: Set[str]) -> ClusterSnapshot:
+def _one_cluster(found: ClusterSnapshot, known: Set[str], with_outsiders: bool) -> ClusterSnapshot:
     """Keeps the cluster with the `known` nodes, if the seeds have led to several. Raises UnreachableError."""
     if all(view.myself.node_id in found.views[0].by_id for view in found.views):
         return found
     # A lone node that starts with old keys claims their slots, but that does not make it a cluster.
     clusters = [each for each in clusters_in(found) if len(each.members) > 1 or not each.uncovered]
     if len(clusters) < 2:
-        return found
+        return clusters[0] if clusters and not with_outsiders else found
     ours = [each for each in clusters if not each.identities.isdisjoint(known)]
     if len(ours) == 1:
         return ours[0]

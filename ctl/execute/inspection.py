@@ -49,7 +49,8 @@ FEW_KEYS = 1000
 
 async def inspect(fleet: Fleet, seeds: Iterable[Address], *, count_keys: bool = True) -> Inspection:
     """Inspects the cluster of `seeds`. Raises UnreachableError if no node answers."""
-    return await inspection_of(fleet, await gather(fleet, seeds), count_keys=count_keys)
+    snapshot = await gather(fleet, seeds, with_outsiders=True)
+    return await inspection_of(fleet, snapshot, count_keys=count_keys)
 
 
 async def inspection_of(

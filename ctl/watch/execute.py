@@ -77,10 +77,10 @@ class Sampler:
 
     async def _snapshot(self) -> ClusterSnapshot:
         if self._last is not None:
-            return await gather(self._fleet, self._seeds)
+            return await gather(self._fleet, self._seeds, with_outsiders=True)
         # A failure of the first poll ends the verb, so the usual timeout applies, however short the interval.
         async with Fleet(self._fleet.credentials, needs_info=self._fleet.needs_info) as fleet:
-            return await gather(fleet, self._seeds, patience_s=PATIENCE_S)
+            return await gather(fleet, self._seeds, patience_s=PATIENCE_S, with_outsiders=True)
 
     async def _moving(self, snapshot: ClusterSnapshot) -> tuple[OpenMove, ...]:
         ways: dict[tuple[str, str], set[int]] = {}

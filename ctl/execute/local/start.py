@@ -187,7 +187,7 @@ async def _once_linked(fleet: Fleet, running: Sequence[Address]) -> ClusterSnaps
         trio.current_time() + LINKED_WITHIN_S, trio.current_effective_deadline() - LINKED_WITHIN_S
     )
     while True:
-        snapshot = await gather(fleet, running)
+        snapshot = await gather(fleet, running, with_outsiders=True)
         ids = {view.myself.node_id for view in snapshot.views}
         lines = (line for view in snapshot.views for line in view.others if line.node_id in ids)
         if all(map(heard, lines)) or trio.current_time() > deadline_s:

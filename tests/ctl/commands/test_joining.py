@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import pytest
 
 from ctl.execute import runner, steps
 from ctl.plan.steps import Plan
+from gossip.slots import key_slot
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until
 
@@ -104,6 +106,22 @@ def test_a_failover_leaves_a_new_node_among_the_seeds_alone(ctl: Any, has_old_ke
         )
         ctl("voters", "--force", *where)
         assert new.call("CLUSTER", "NODES").count(b"\n") == 1
+
+
+def test_a_lone_node_with_old_keys_is_no_shard_to_back_up_or_restore(ctl: Any, tmp_path: Path) -> None:
+    with Cluster(shards=1, replicas=0, config={"cluster-require-full-coverage": "no"}) as cluster:
+        member, lone = cluster.nodes[0], cluster.start_node()
+        lone.call("CLUSTER", "ADDSLOTS", key_slot(b"a"))
+        wait_until(lambda: b"cluster_state:ok" in lone.call("CLUSTER", "INFO"), "the lone node serves")
+        lone.call("MSET", "a", "old", "{a}deleted", "old")
+        member.call("SET", "a", "new")
+        for number, seeds in enumerate(permutations((lone.address, member.address))):
+            where, backup = ("--addr", ",".join(seeds)), str(tmp_path / f"backup-{number}")
+            ctl("backup", backup, *where)
+            member.call("FLUSHALL")
+            ctl("restore", backup, *where, "--yes")
+            assert (member.call("DBSIZE"), member.call("GET", "a")) == (1, b"new")
+            assert lone.call("GET", "a") == b"old"
 
 
 def test_members_must_hear_a_joining_node_on_the_bus(
