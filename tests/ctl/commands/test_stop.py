@@ -23,9 +23,15 @@ ONLY_AOF = "--node-option=appendonly=yes", "--node-option=save="
 @contextmanager
 def failing_aof(port: int, primary: int) -> Iterator[None]:
     pid, limits = send(port, "INFO")["process_id"], resource.getrlimit(resource.RLIMIT_FSIZE)
-    wait_until(
-        lambda: send(port, "INFO")["aof_current_size"] and not send(port, "INFO")["aof_rewrite_in_progress"]
-    )
+
+    def appends() -> bool:
+        """A rewrite that is still to come, as after a full sync, would compress the value."""
+        info = send(port, "INFO")
+        return info["aof_current_size"] and not (
+            info["aof_rewrite_in_progress"] or info["aof_rewrite_scheduled"]
+        )
+
+    wait_until(appends)
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (200_000, limits[1]))
     send(primary, f"SET large {'x' * 300_000}")
     wait_until(lambda: send(port, "INFO")["aof_last_write_status"] == "err", "the write has failed")
