@@ -5,13 +5,21 @@ from __future__ import annotations
 import resource
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
+
+from waiting import wait_until
+
+
+def _size_at_rest(pid: int) -> int:
+    """0 while it runs: a node maps up to 144 MB for a moment to learn whether it could."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return int(fields[20]) if fields[0] == "S" else 0
 
 
 @contextmanager
 def room_of(pid: int, size_bytes: int) -> Iterator[None]:
     """Leaves the process that much more address space."""
-    with open(f"/proc/{pid}/statm") as statm:
-        used_bytes = int(statm.read().split()[0]) * resource.getpagesize()
+    used_bytes = wait_until(lambda: _size_at_rest(pid), "the process waits for input")
     limits = resource.prlimit(pid, resource.RLIMIT_AS, (used_bytes + size_bytes, resource.RLIM_INFINITY))
     yield
     resource.prlimit(pid, resource.RLIMIT_AS, limits)
