@@ -56,7 +56,7 @@ class Router:
     """A key gets ASK only if it cannot turn up again, here or at the target.
 
     MIGRATE may still deliver those `in_flight`, and those of slots `in_doubt`. A busy script, or a
-    transaction that has reserved the slot, may create a key that was here when it was admitted.
+    transaction with a reservation, may create a key that was here when it was admitted.
     """
 
     def __init__(
@@ -255,7 +255,7 @@ class Router:
             # The copy of an expired key may outlive it, and a watch on one would not see it leave.
             due = named if command.name == b"WATCH" else sent
             return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in due) else None
-        may_be_created = StateFlag.BUSY in self._server_state or self._reservations.may_write_to(slot)
+        may_be_created = StateFlag.BUSY in self._server_state or self._reservations.may_create(keys)
         if here or sent or (may_be_created and not client.in_unit):
             return TRYAGAIN
         if client.origin_id and client.in_transaction and command.is_queued and not client.in_unit:

@@ -20,7 +20,7 @@ from node.client.held cimport cancel_replacements
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
-from node.dispatch.reservations cimport reserves_for_writing
+from node.dispatch.reservations cimport reserves_for_writing, reserves_watched_keys
 from node.engine.core.blob cimport Blob
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.spliced cimport Run, spliced_bytes
@@ -192,10 +192,11 @@ cdef int reserve(Call call) except -1 with gil:
         return call.reply_error(b"ERR syntax error")
     if call.client.transaction.is_broken:
         return call.reply_error(_BROKEN)
+    cdef bint is_exclusive = reserves_for_writing(call) or reserves_watched_keys(call)
     if _ends_touched(call):
         return call.reply_null_array()
     is_kept &= not (dispatcher.checks.state.flags & (DURABLE | PAUSED | SLOTS_HELD) or dispatcher.effects.guard.is_on)
-    reservations.grant(call, max(lease_ms, 0), is_kept)
+    reservations.grant(call, max(lease_ms, 0), is_exclusive, is_kept)
     return call.reply(b"+KEPT\r\n", 7) if is_kept else call.reply(b"+OK\r\n", 5)
 
 

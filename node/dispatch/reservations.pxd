@@ -20,7 +20,7 @@ cdef class Reservations:
     cdef int _queue(self, Call call, int flags) except -1 with gil
     cdef int retried(self, client) except -1
     cdef bint may_grant(self) noexcept
-    cdef int grant(self, Call call, long lease_ms, bint is_kept) except -1
+    cdef int grant(self, Call call, long lease_ms, bint is_exclusive, bint is_kept) except -1
     cdef int conclude(self, Call call) except -1 with gil
     cpdef int release(self, client) except -1
     cdef int _wake(self) except -1
@@ -28,3 +28,7 @@ cdef class Reservations:
 
 cdef inline bint reserves_for_writing(Call call) noexcept nogil:
     return call.arg_is(1, b"write")
+
+
+cdef inline bint reserves_watched_keys(Call call) noexcept nogil:
+    return call.client.watched.count and call.arg_is(1, b"read")

@@ -4,7 +4,7 @@
 A link sends MULTI, the part's requests and `_RESERVE`, which is checked as EXEC would be. From then on the part must be able to
 run, and find the same data. So its EXEC skips the checks, and until then these wait: other requests for the slots, expiry and
 eviction there, writes without keys, administrative commands, a planned failover and the hand-over of a slot. Transactions that
-only read share their slots with all other reads.
+only read share their slots with all other reads, unless they watch a key, which such a read could expire.
 
 A reservation ends with EXEC or DISCARD, with its link, or when its lease runs out. The lease is counted in ticks of a timer,
 so a node that has stalled reads a waiting EXEC first. A new reservation never overtakes a request that waits for the same slot.
@@ -32,7 +32,7 @@ from node.base.state cimport BUSY, RESERVED_FOR_WRITING, SLOTS_RESERVED
 from node.client.blocks cimport Block
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
-from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN
+from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, SERVED
 from node.engine.core.buffer cimport Buffer, close, reserve
 from node.engine.keyspace.slots cimport SLOTS
 from node.registry.command cimport ADMIN, EXEC, MAY_REPLICATE, MIGRATE, RESERVE, RESTORE_ASKING, WRITE
@@ -61,6 +61,7 @@ cdef class Grant:
     """The slots that a transaction has reserved."""
 
     cdef Buffer slots  # of `Reserved`
+    cdef set moving_keys  # those of an exclusive one in slots that are not simply served; None if there are none
     cdef bint is_exclusive, is_kept
     cdef int64_t since_ms, lease_ms
 
@@ -113,6 +114,8 @@ cdef class Reservations:
         if call.command.identity in (RESERVE, MIGRATE, RESTORE_ASKING):
             ensure_node_lock()
             self.arrivals += call.command.identity == RESTORE_ASKING
+            if call.command.identity == RESERVE and reserves_watched_keys(call):
+                flags |= EXCLUSIVE
             return self._queue(call, flags)
         if not (_needs_all(call, flags) or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
             return ADMITTED
@@ -174,14 +177,15 @@ cdef class Reservations:
         """False if only the main thread can."""
         return not is_parallel or self._state.flags & SLOTS_RESERVED
 
-    cdef int grant(self, Call call, long lease_ms, bint is_kept) except -1:
+    cdef int grant(self, Call call, long lease_ms, bint is_exclusive, bint is_kept) except -1:
         """Reserves the slots of the request's keys, or renews the client's lease."""
         cdef Grant grant = self._granted[call.client] if call.client.transaction.was_reserved else None
         _note_use(self)
         if grant is None:
             self.release(call.client)
             grant = self._granted[call.client] = Grant.__new__(Grant)
-            grant.is_exclusive, grant.is_kept, grant.since_ms = reserves_for_writing(call), is_kept, call.now_ms
+            grant.is_exclusive, grant.is_kept, grant.since_ms = is_exclusive, is_kept, call.now_ms
+            grant.moving_keys = _moving_keys(call) if is_exclusive else None
             _list_slots(call, &grant.slots)
             grant.mark(self._state, 1)
             call.client.transaction.was_reserved = True
@@ -262,8 +266,13 @@ cdef class Reservations:
         else:
             self._state.flags &= ~SLOTS_RESERVED
 
-    def may_write_to(self, int slot):
-        return self._state.is_reserved(slot, False)
+    def may_create(self, list keys not None):
+        """Whether a transaction was admitted with one of these keys of a migrating slot, and may write it."""
+        cdef Grant grant
+        for grant in self._granted.values():
+            if grant.moving_keys is not None and not grant.moving_keys.isdisjoint(keys):
+                return True
+        return False
 
     def has_writes(self):
         """Whether a transaction may yet write, even while the node is paused."""
@@ -285,6 +294,18 @@ cdef int _note_use(Reservations reservations) except -1:
         reservations._state.begin_reserving()
         reservations._timers.after(TICK_MS, reservations._tick)
     return 0
+
+
+cdef set _moving_keys(Call call):
+    cdef set keys = None
+    cdef int number, arg
+    call.locate_keys()
+    for number in range(call.key_count):
+        arg = call.keys()[number]
+        if bytearray_data(call.client.served)[call.locate(arg).slot] != SERVED:
+            keys = set() if keys is None else keys
+            keys.add(call.argv[arg][:call.sizes[arg]])
+    return keys
 
 
 cdef inline int _leave_to_main(Call call) noexcept nogil:

@@ -282,8 +282,7 @@ cdef class Scatter:
         cdef int64_t began_ns = now_ns(), since_ns = began_ns
         cdef int64_t lease_ms = self._session.sender.lease_ms(self._session.wanted_lease_ms)
         lease_ms += self._pieces._text.size // BYTES_PER_LEASE_MS
-        cdef bint is_exclusive = self._is_write or self._has_watch  # another read could delete a watched key that expires
-        cdef list reserve = [self._requests.reserve, b"WRITE" if is_exclusive else b"READ", b"%d" % lease_ms]
+        cdef list reserve = [self._requests.reserve, b"WRITE" if self._is_write else b"READ", b"%d" % lease_ms]
         cdef Reserving attempt = self._reserving(parts, reserve, False)
         yield attempt
         if attempt.failed is not None:

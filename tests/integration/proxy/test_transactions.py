@@ -322,31 +322,62 @@ def test_a_key_that_expires_while_it_is_reserved_gets_no_ask(start_cluster):
     assert reader.next() == b"11"
 
 
-def test_a_slot_that_is_reserved_for_writing_sends_no_ask(start_cluster):
-    """The transaction may create a key that has expired since it was routed."""
+def test_only_a_key_that_a_reserved_transaction_may_create_gets_no_ask(start_cluster):
+    """An older reservation keeps the expired key until the transaction has been admitted with it."""
     cluster = start_cluster(*ON)
-    source, target, _ = in_order(cluster)
+    source, target, last = in_order(cluster)
     key, slot, admin = KEYS[source], key_slot(KEYS[source].encode()), cluster.admins[source]
+    unrelated = next(each for each in "defghk" if admin.ask("GET", each) is None)
     client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10))
+    older = cluster.connect(source, ("MGET", *KEYS))
     cluster.admins[target].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[source])
     admin.ask("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[target])
-    with held_up(cluster, client, INCREMENTS):
-        assert admin.ask("INCR", f"{{{key}}}missing").startswith("-TRYAGAIN")
-    assert sorted(client.next()) == [1, 1, 11]
+    for slow in (target, last):
+        cluster.admins[slow].ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    before = calls(admin, "_reserve")
+    older.post(("MSET", unrelated, 1, KEYS[target], 1))
+    wait_until(lambda: calls(admin, "_reserve") > before)
+    admin.ask("PEXPIRE", key, 20)
+    expired_s = time.time() + 0.05
+    wait_until(lambda: time.time() > expired_s)
+    *queued, execute = transaction(("INCR", key), ("INCR", KEYS[last]))
+    client.pipeline(*queued)
+    client.post(execute)
+    wait_until(lambda: calls(admin, "_reserve") > before + 1)
+    cluster.admins[target].ask("CLIENT", "UNPAUSE")
+    assert older.next() == b"OK"
+    assert admin.ask("INCR", key).startswith("-TRYAGAIN")
     assert admin.ask("INCR", f"{{{key}}}missing").startswith("-ASK")
+    cluster.admins[last].ask("CLIENT", "UNPAUSE")
+    assert client.next() == [1, 1]
 
 
 @pytest.mark.extended
 def test_no_read_deletes_a_key_that_a_read_only_transaction_has_watched(cluster):
-    first = in_order(cluster)[0]
-    key, reader = KEYS[first], cluster.direct(first)
+    first, _, last = in_order(cluster)
+    key, reader, admin = KEYS[first], cluster.direct(first), cluster.admins[first]
     client = cluster.connect(3, ("MGET", *KEYS), ("SET", key, 10, "EX", 8), ("WATCH", key))
     expiry_ms = client.ask("PEXPIRETIME", key)
-    with held_up(cluster, client, transaction(*(("GET", each) for each in KEYS))):
-        wait_until(lambda: time.time() * 1000 > expiry_ms + 200)
+    before = calls(admin, "_reserve")
+    client.pipeline(("MULTI",), *(("GET", each) for each in KEYS))
+    cluster.nodes[last].pause()
+    try:
+        client.post(("EXEC",))
+        wait_until(lambda: calls(admin, "_reserve") > before and time.time() * 1000 > expiry_ms + 200)
         reader.post(("EXISTS", key))
-        cluster.admins[first].ask("PING")
+        admin.ask("PING")
+    finally:
+        cluster.nodes[last].resume()
     assert (client.next()[first], reader.next()) == (b"10", 0)
+
+
+def test_a_read_only_transaction_with_a_watch_is_no_write(cluster):
+    client = cluster.connect(3, ("MSET", "a", 1, "b", 2), ("WATCH", "b"))
+    cluster.admins[0].ask("CLIENT", "PAUSE", 600_000, "WRITE")
+    try:
+        assert client.pipeline(*transaction("GET a", "GET b"))[-1] == [b"1", b"2"]
+    finally:
+        cluster.admins[0].ask("CLIENT", "UNPAUSE")
 
 
 def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
