@@ -37,8 +37,10 @@ def undo(opts: ChangeOptions) -> None:
     if found is None:
         nothing_unfinished(opts)
         return
+    risks = (*found.change.risks, *_risks(opts, found.change))
+    found = replace(found, change=replace(found.change, risks=risks))
     if not opts.as_json:
-        print_plan(stderr(), replace(found.change, risks=(*found.change.risks, *_risks(opts, found.change))))
+        print_plan(stderr(), found.change)
     confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)
     run_and_report(opts, lambda on_event: rollback(opts.location, found, on_event))
 

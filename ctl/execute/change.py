@@ -469,6 +469,7 @@ class ChangeRunner:
         if self._change.moves and isinstance(undo_of(step) if backward else step, Leave):
             await self._checked_owners(await self._context.look(), backward=backward)
         started = self._begin([number], title)
+        self._context.is_step_resumed = number in self._begun_earlier
         self._context.recorded_users = self._users.get(number)
         self._context.record_users = partial(self._journal.users, number)
         self._context.recorded_settings = self._settings.get(number)

@@ -70,6 +70,7 @@ class ChangeContext:
     renew_ids: bool = False
     delete_first: bool = False
     record_users: Callable[[FormerUsers], None] = lambda _: None
+    is_step_resumed: bool = False
     recorded_users: FormerUsers | None = None
     record_settings: Callable[[FormerSettings | None], None] = lambda _: None
     recorded_settings: FormerSettings | None = None

@@ -501,7 +501,7 @@ async def _configure(context: ChangeContext, step: Configure, *, backward: bool)
                 aof = loaded_aof(context.local, address)
                 await await_aof(context.fleet, address, context.say, is_new=is_new, aof=aof)
     except NoAofError as error:
-        if backward:
+        if backward or context.is_step_resumed:
             raise
         await _set_back(context, step, nodes)
         raise RevertedError(error.text, f"Nothing was changed. {error.hint}") from error
@@ -598,6 +598,8 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
         try:
             await _set(context, member, step.values)
         except CtlError as error:
+            if context.is_step_resumed:  # clients may rely on the new values by now
+                raise
             await _set_back(context, step, nodes[:at])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values
                 raise

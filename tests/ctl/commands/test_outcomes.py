@@ -116,6 +116,19 @@ def test_more_memory_that_cannot_be_saved_is_kept_without_a_rewrite(ctl: Any, cr
     ctl("set-config", "hz", "20", where, "--yes")
 
 
+def test_a_refusal_in_a_resumed_change_sets_no_value_back(ctl: Any, create: Create) -> None:
+    port = create(2, 0)
+    where = (f"--addr=127.0.0.1:{port}", "--yes")
+    with unwritable(ctl.directory / str(port) / "node.conf"):
+        ctl("set-config", "maxmemory", "100mb", *where, status=1)
+    for refusing in (port, port + 1):
+        send(refusing, "ACL SETUSER default -config|set")
+        assert "Nothing was changed" not in ctl("resume", *where, status=1)
+        assert {send(each, "CONFIG GET maxmemory")[1] for each in (port, port + 1)} == {str(100 << 20)}
+        send(refusing, "ACL SETUSER default +@all")
+    ctl("resume", *where)
+
+
 def test_a_replica_is_added_while_a_setting_is_not_saved(ctl: Any, create: Create) -> None:
     """It may replace the node whose disk has failed."""
     port = create(1, 0)
