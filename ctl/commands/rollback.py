@@ -15,6 +15,7 @@ from ctl.plan.change import Change, Configure
 from ctl.plan.set_config import memory_risks
 from ctl.render.change import print_plan
 from ctl.render.console import stderr
+from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("rollback", cls=Verb, example="ctl cluster rollback")
@@ -47,9 +48,10 @@ def undo(opts: ChangeOptions) -> None:
 
 def _risks(opts: ChangeOptions, change: Change) -> list[str]:
     """Clients may have used the room that a new maxmemory has given them."""
-    former = [each for step in change.steps if isinstance(step, Configure) for each in step.before.values()]
-    if not any(values.keys() & {"maxmemory", "maxmemory-policy"} for values in former):
-        return []
-    snapshot = run(opts.location.look)
-    risks = {risk for values in former for risk in memory_risks(snapshot, values)}
-    return [f"After the rollback: {risk}" for risk in sorted(risks)]
+    return [
+        f"After the rollback, {risk}"
+        for step in change.steps
+        if isinstance(step, Configure) and step.values.keys() & {"maxmemory", "maxmemory-policy"}
+        for view in run(opts.location.look).views
+        for risk in memory_risks(ClusterSnapshot((view,), {}), step.before.get(view.myself.node_id, {}))
+    ]

@@ -122,6 +122,8 @@ def test_a_lone_node_with_old_keys_is_no_shard_to_back_up_or_restore(ctl: Any, t
             ctl("restore", backup, *where, "--yes")
             assert (member.call("DBSIZE"), member.call("GET", "a")) == (1, b"new")
             assert lone.call("GET", "a") == b"old"
+        member.kill()
+        assert "not joined" in ctl("archive", str(tmp_path / "archive"), *where, status=3)
 
 
 def test_members_must_hear_a_joining_node_on_the_bus(

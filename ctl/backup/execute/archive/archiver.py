@@ -37,7 +37,7 @@ from ctl.backup.plan.backup import REPLAY_SETTINGS, Manifest, choose_sources
 from ctl.backup.plan.series import SavedBackup
 from ctl.errors import CtlError, UsageError
 from ctl.execute.fleet import Fleet, as_ctl_errors, login_state
-from ctl.execute.gather import gather, pause_after
+from ctl.execute.gather import gather, pause_after, require_joined
 from ctl.execute.settings import current_settings
 from ctl.plan.read_room import EVICTED
 from ctl.snapshot import ClusterSnapshot
@@ -101,7 +101,7 @@ async def archive(job: ArchiveJob, on_event: OnEvent, stop: trio.Event) -> None:
 async def _look(job: ArchiveJob) -> ClusterSnapshot:
     ask = job.locate()
     async with Fleet(ask.credentials) as fleet:
-        return await gather(fleet, ask.seeds, patience_s=PATIENCE_S)
+        return require_joined(await gather(fleet, ask.seeds, patience_s=PATIENCE_S))
 
 
 async def _make_room(job: ArchiveJob, warn: Callable[[str], None]) -> bool:
