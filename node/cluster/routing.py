@@ -56,7 +56,7 @@ class Router:
     """A key gets ASK only if it cannot turn up again, here or at the target.
 
     MIGRATE may still deliver those `in_flight`, and those of slots `in_doubt`. A busy script, or a
-    transaction with a reservation, may create a key that was here when it was admitted.
+    transaction with a reservation, may read or create a key that was here when it was admitted.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class Router:
         self.served = bytearray(SLOT_COUNT)
         self.served_readonly = bytearray(SLOT_COUNT)
         self._own = self._readable = self._migrating_slots = SlotSet()
-        self._suspended: set[int] = set()
+        self._suspended = reservations.suspended_slots
         self.in_flight: Collection[tuple[int, bytes]] = ()
         self.in_doubt: set[int] = set()
 
@@ -255,8 +255,8 @@ class Router:
             # The copy of an expired key may outlive it, and a watch on one would not see it leave.
             due = named if command.name == b"WATCH" else sent
             return TRYAGAIN if any(0 < (db.expiry(key) or 0) <= client.now_ms for db, key in due) else None
-        may_be_created = StateFlag.BUSY in self._server_state or self._reservations.may_create(keys)
-        if here or sent or (may_be_created and not client.in_unit):
+        is_needed = StateFlag.BUSY in self._server_state or self._reservations.may_need(slot, keys)
+        if here or sent or (is_needed and not client.in_unit):
             return TRYAGAIN
         if client.origin_id and client.in_transaction and command.is_queued and not client.in_unit:
             return None  # a proxy would take the whole transaction along, so EXEC or _RESERVE decides

@@ -13,7 +13,8 @@ cdef class Reservations:
     cdef dict _fences  # by client: what is left of the lease
     cdef set _sealed  # the clients whose fences are sealed
     cdef long arrivals  # of keys from other nodes, while there may have been a fence
-    cdef list _interrupted  # clients whose EXEC waits for the end of a slow script
+    cdef list _interrupted  # clients whose EXEC waits for the end of a slow script, or for a suspended slot
+    cdef readonly set suspended_slots  # see `Router.suspend`
     cdef bint _was_used  # since the last tick
 
     cdef int admit(self, Call call, int flags) except -1 nogil

@@ -53,7 +53,7 @@ cdef char[SLOTS] _is_listed  # for `_list_slots`; the GIL guards it
 
 cdef struct Reserved:
     uint16_t slot
-    uint16_t was_served  # it was this node's, and not being imported
+    uint16_t was_served  # its `SlotMark`: 0 unless it was this node's, and not being imported
 
 
 @cython.final
@@ -61,8 +61,8 @@ cdef class Grant:
     """The slots that a transaction has reserved."""
 
     cdef Buffer slots  # of `Reserved`
-    cdef set moving_keys  # those of an exclusive one in slots that are not simply served; None if there are none
-    cdef bint is_exclusive, is_kept
+    cdef set moving_keys  # its keys in slots that were not simply served; None if there are none
+    cdef bint writes, is_exclusive, is_kept
     cdef int64_t since_ms, lease_ms
 
     def __dealloc__(self):
@@ -72,6 +72,13 @@ cdef class Grant:
         cdef int change = sign * (RESERVED_FOR_WRITING if self.is_exclusive else 1)
         for each in (<Reserved*> self.slots.start)[:self.slots.size // sizeof(Reserved)]:
             poke_int(&state.reserved[each.slot], state.reserved[each.slot] + change)
+
+    cdef bint may_need(self, int slot, list keys) except -1:
+        """It has not listed the keys of a slot that has been opened since."""
+        for each in (<Reserved*> self.slots.start)[:self.slots.size // sizeof(Reserved)]:
+            if each.slot == slot:
+                return each.was_served == SERVED or not self.moving_keys.isdisjoint(keys)
+        return False
 
     cdef bint is_still_served(self, bytearray served) noexcept:
         for each in (<Reserved*> self.slots.start)[:self.slots.size // sizeof(Reserved)]:
@@ -101,6 +108,7 @@ cdef class Reservations:
     def __init__(self, ServerState state not None, ClientTable clients not None, timers):
         self._state, self._clients, self._timers = state, clients, timers
         self._granted, self._waiting, self._fences, self._sealed, self._interrupted = {}, {}, {}, set(), []
+        self.suspended_slots = set()
         clients.on_removed.append(self._removed)
 
     # Requests that wait
@@ -185,7 +193,7 @@ cdef class Reservations:
             self.release(call.client)
             grant = self._granted[call.client] = Grant.__new__(Grant)
             grant.is_exclusive, grant.is_kept, grant.since_ms = is_exclusive, is_kept, call.now_ms
-            grant.moving_keys = _moving_keys(call) if is_exclusive else None
+            grant.writes, grant.moving_keys = reserves_for_writing(call), _moving_keys(call)
             _list_slots(call, &grant.slots)
             grant.mark(self._state, 1)
             call.client.transaction.was_reserved = True
@@ -218,11 +226,14 @@ cdef class Reservations:
         if call.command.identity not in (EXEC, RESERVE):
             self.release(call.client)
             return ADMITTED
-        if grant is None or not grant.is_still_served(call.client.served) or call.db.policy.is_replica:
+        cdef bint is_served = grant is not None and grant.is_still_served(call.client.served)
+        if grant is None or not (is_served or self.suspended_slots) or call.db.policy.is_replica:
             self.release(call.client)
             call.reply_error(b"TRYAGAIN The reservation has ended")
             return REJECTED
-        if self._state.flags & BUSY:
+        if self._state.flags & BUSY or not is_served:  # a slot that has only been opened is served again soon
+            if is_parallel:
+                return _leave_to_main(call)
             self._interrupted.append(call.client)
             self._clients.start_block(call.client, _WAITING)
             return BLOCKED
@@ -266,21 +277,17 @@ cdef class Reservations:
         else:
             self._state.flags &= ~SLOTS_RESERVED
 
-    def may_create(self, list keys not None):
-        """Whether a transaction was admitted with one of these keys of a migrating slot, and may write it."""
-        cdef Grant grant
-        for grant in self._granted.values():
-            if grant.moving_keys is not None and not grant.moving_keys.isdisjoint(keys):
-                return True
-        return False
+    def may_need(self, int slot, list keys not None):
+        """Whether a transaction may have been admitted with one of these keys of a migrating slot."""
+        return any([(<Grant> grant).may_need(slot, keys) for grant in self._granted.values()])
 
     def has_writes(self):
         """Whether a transaction may yet write, even while the node is paused."""
-        return any([(<Grant> grant).is_exclusive for grant in self._granted.values()])
+        return any([(<Grant> grant).writes for grant in self._granted.values()])
 
     def delays_failover(self):
         """Whether a transaction relies on this node staying the primary, without asking it again."""
-        return any([(<Grant> grant).is_exclusive or (<Grant> grant).is_kept for grant in self._granted.values()])
+        return any([(<Grant> grant).writes or (<Grant> grant).is_kept for grant in self._granted.values()])
 
     def expiry_time_ms(self, now_ms):
         """The time up to which keys may expire: a transaction runs as of its reservation."""
