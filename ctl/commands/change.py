@@ -367,6 +367,7 @@ def _document(result: ChangeResult) -> dict[str, json_output.Json]:
         "title": result.change.title,
         "done": True,
         "direction": result.direction,
+        "risks": list(result.change.risks),
         "plan": plan_document(result.change)["plan"],
         "slots": result.slots,
         "keys": result.keys,

@@ -9,7 +9,12 @@ import click
 
 from ctl.commands.change import ChangeOptions, accept_data_option, journal_option, run_and_report, run_options
 from ctl.commands.common import Decorated, Verb, maxmemory_option
-from ctl.commands.unfinished import find_unfinished, nothing_unfinished, with_journal_passwords
+from ctl.commands.unfinished import (
+    find_unfinished,
+    nothing_unfinished,
+    with_journal_passwords,
+    with_memory_risks,
+)
 from ctl.errors import UsageError
 from ctl.execute.change import resume
 from ctl.plan.change import Change, Configure
@@ -43,6 +48,7 @@ def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
     if found is None:
         nothing_unfinished(opts)
         return
+    found = with_memory_risks(opts, found, backward=False)
     if no_rewrite:
         found = replace(found, change=_without_rewrites(found.change))
     if not opts.as_json:

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import click
 
 from ctl.commands.change import ChangeOptions, accept_data_option, journal_option, run_and_report, run_options
-from ctl.commands.common import Verb, confirm, maxmemory_option, run
-from ctl.commands.unfinished import find_unfinished, nothing_unfinished, with_journal_passwords
+from ctl.commands.common import Verb, confirm, maxmemory_option
+from ctl.commands.unfinished import (
+    find_unfinished,
+    nothing_unfinished,
+    with_journal_passwords,
+    with_memory_risks,
+)
 from ctl.execute.change import rollback
-from ctl.plan.change import Change, Configure
-from ctl.plan.set_config import memory_risks
 from ctl.render.change import print_plan
 from ctl.render.console import stderr
-from ctl.snapshot import ClusterSnapshot
 
 
 @click.command("rollback", cls=Verb, example="ctl cluster rollback")
@@ -38,20 +39,8 @@ def undo(opts: ChangeOptions) -> None:
     if found is None:
         nothing_unfinished(opts)
         return
-    risks = (*found.change.risks, *_risks(opts, found.change))
-    found = replace(found, change=replace(found.change, risks=risks))
+    found = with_memory_risks(opts, found, backward=True)
     if not opts.as_json:
         print_plan(stderr(), found.change)
     confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)
     run_and_report(opts, lambda on_event: rollback(opts.location, found, on_event))
-
-
-def _risks(opts: ChangeOptions, change: Change) -> list[str]:
-    """Clients may have used the room that a new maxmemory has given them."""
-    return [
-        f"After the rollback, {risk}"
-        for step in change.steps
-        if isinstance(step, Configure) and step.values.keys() & {"maxmemory", "maxmemory-policy"}
-        for view in run(opts.location.look).views
-        for risk in memory_risks(ClusterSnapshot((view,), {}), step.before.get(view.myself.node_id, {}))
-    ]

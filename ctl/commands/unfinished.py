@@ -50,6 +50,23 @@ def find_unfinished(opts: ChangeOptions) -> UnfinishedChange | None:
     return leftover(snapshot)
 
 
+def with_memory_risks(opts: ChangeOptions, found: UnfinishedChange, *, backward: bool) -> UnfinishedChange:
+    """Adds the nodes that have outgrown the maxmemory which they would get now. Raises CtlError."""
+    from ctl.execute.steps import with_newcomers  # as above
+    from ctl.plan.change import Configure
+    from ctl.plan.set_config import memory_risks
+
+    change, risks = found.change, list(found.change.risks)
+    for step in change.steps:
+        if isinstance(step, Configure) and step.values.keys() & {"maxmemory", "maxmemory-policy"}:
+            snapshot = run(opts.location.look)
+            before = with_newcomers(step, change.roster, snapshot).before
+            for view in snapshot.views:
+                values = before.get(view.myself.node_id, {}) if backward else step.values
+                risks += memory_risks(ClusterSnapshot((view,), {}), values)
+    return replace(found, change=replace(change, risks=tuple(dict.fromkeys(risks))))
+
+
 def unfinished_findings(local: LocalCluster | None, snapshot: ClusterSnapshot) -> list[Finding]:
     """Findings for changes with a journal on this machine, or for open slots if there is no journal."""
     found = unfinished(journals_of(local), snapshot)

@@ -475,7 +475,7 @@ async def _await_missing_records(context: ChangeContext, snapshot: ClusterSnapsh
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
 
 
-def _with_newcomers(step: Configure, roster: Roster, snapshot: ClusterSnapshot) -> Configure:
+def with_newcomers(step: Configure, roster: Roster, snapshot: ClusterSnapshot) -> Configure:
     """Treats the nodes that have joined since the plan was made like the others of their kind."""
     sentinels = {member.node_id for member in snapshot.members if is_among(member, (SENTINELS,))}
     before, passwords = dict(step.before), dict(step.passwords)
@@ -488,7 +488,7 @@ def _with_newcomers(step: Configure, roster: Roster, snapshot: ClusterSnapshot) 
 async def _configure(context: ChangeContext, step: Configure, *, backward: bool) -> None:
     """Configures all nodes or none: if one refuses, the earlier ones get their old values back."""
     snapshot = await context.look()
-    step = _with_newcomers(step, context.roster, snapshot)
+    step = with_newcomers(step, context.roster, snapshot)
     wanted = step.before if backward else dict.fromkeys(step.before, step.values)
     nodes = [member for member in snapshot.members if member.node_id in wanted]
     if silent := [member.name for member in nodes if not member.reachable]:
@@ -598,7 +598,8 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
         try:
             await _set(context, member, step.values)
         except CtlError as error:
-            if context.is_step_resumed:  # clients may rely on the new values by now
+            # Clients may rely on the new values by now. But the test of trust needs the former certificates.
+            if context.is_step_resumed and not is_unchecked:
                 raise
             await _set_back(context, step, nodes[:at])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values

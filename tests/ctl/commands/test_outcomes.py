@@ -116,6 +116,18 @@ def test_more_memory_that_cannot_be_saved_is_kept_without_a_rewrite(ctl: Any, cr
     ctl("set-config", "hz", "20", where, "--yes")
 
 
+def test_a_rollback_reports_evictions_at_a_node_that_has_joined_since(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--node-option=maxmemory=10mb", "--node-option=maxmemory-policy=allkeys-lru")
+    with unwritable(ctl.directory / str(port) / "node.conf"):
+        ctl("set-config", "maxmemory", "100mb", f"--addr=127.0.0.1:{port}", "--yes", status=1)
+    ctl("add-node", "--replica", "--yes")
+    send(port + 1, "CONFIG SET maxmemory 100mb")
+    send(port, "SETRANGE big 20000000 x")
+    wait_until(lambda: send(port + 1, "DBSIZE") == 2)
+    risks = ctl.json("rollback", "--yes")["risks"]
+    assert {risk.split()[0] for risk in risks} == {f"127.0.0.1:{each}" for each in (port, port + 1)}
+
+
 def test_a_refusal_in_a_resumed_change_sets_no_value_back(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     where = (f"--addr=127.0.0.1:{port}", "--yes")
