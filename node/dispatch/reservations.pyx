@@ -34,8 +34,9 @@ from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, SERVED
 from node.engine.core.buffer cimport Buffer, close, reserve
+from node.engine.core.numbers cimport parse_integer
 from node.engine.keyspace.slots cimport SLOTS
-from node.registry.command cimport ADMIN, EXEC, MAY_REPLICATE, MIGRATE, RESERVE, RESTORE_ASKING, WRITE
+from node.registry.command cimport ADMIN, EXEC, KEYS_IN_SLOT, MAY_REPLICATE, MIGRATE, RESERVE, RESTORE_ASKING, WRITE
 from node.workers.exclusion cimport MODE
 
 import trio
@@ -125,6 +126,8 @@ cdef class Reservations:
             if call.command.identity == RESERVE and reserves_watched_keys(call):
                 flags |= EXCLUSIVE
             return self._queue(call, flags)
+        if call.command.identity == KEYS_IN_SLOT:  # a tool hands an open slot over once it is empty, so it waits as a write does
+            flags |= MAY_REPLICATE
         if not (_needs_all(call, flags) or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
             return ADMITTED
         return _leave_to_main(call) if is_parallel else self._queue(call, flags)
@@ -350,6 +353,9 @@ cdef inline void _resume(ClientTable clients, Client client) noexcept:
 
 
 cdef inline int _main_slot(Call call) noexcept nogil:
+    cdef int64_t slot
+    if call.command.identity == KEYS_IN_SLOT and parse_integer(call.argv[2], call.sizes[2], &slot) and 0 <= slot < SLOTS:
+        return NO_SLOT if bytearray_data(call.client.served)[slot] == SERVED else <int> slot
     return call.client.transaction.slot if call.command.identity == EXEC and call.client.transaction != NULL else call.slot
 
 

@@ -49,6 +49,7 @@ cdef enum Identity:  # the commands that the dispatcher treats specially
     DBSIZE
     MIGRATE
     RESTORE_ASKING
+    KEYS_IN_SLOT  # counts or lists them
     SCRIPTING  # any command of that group
 
 

@@ -20,6 +20,7 @@ cdef dict _IDENTITIES = {
     b"PING": PING, b"MULTI": MULTI, b"EXEC": EXEC, b"SELECT": SELECT, b"CLIENT": CLIENT, b"MOVE": MOVE_OR_COPY,
     b"COPY": MOVE_OR_COPY, b"_MULTI": MULTI, b"_RESERVE": RESERVE, b"SCAN": SCAN, b"CLUSTERSCAN": SCAN, b"DBSIZE": DBSIZE,
     b"MIGRATE": MIGRATE, b"RESTORE-ASKING": RESTORE_ASKING,
+    b"CLUSTER|COUNTKEYSINSLOT": KEYS_IN_SLOT, b"CLUSTER|GETKEYSINSLOT": KEYS_IN_SLOT,
 }
 cdef Request _examined = Request()
 
@@ -50,7 +51,8 @@ cdef class Command:
         if spec.lacks_route:  # a module's command, which `node.modules.access` keeps from seeing only one shard
             self.route = ONE_NODE if spec.flags & Flag.ADMIN else ANYWHERE
             self.uses_database = self.route == ANYWHERE
-        self.identity = _IDENTITIES.get(self.name.partition(b"|")[0], SCRIPTING if spec.group == "scripting" else OTHER)
+        known_as = self.name if self.name in _IDENTITIES else self.name.partition(b"|")[0]
+        self.identity = _IDENTITIES.get(known_as, SCRIPTING if spec.group == "scripting" else OTHER)
         self.subcommands = {} if spec.handler is None else None
         self.counts, self.waits_for = CallCounts(), spec.takes
         if type(spec.handler) is EngineHandler:

@@ -322,17 +322,20 @@ def test_a_key_that_expires_while_it_is_reserved_gets_no_ask(start_cluster):
     assert reader.next() == b"11"
 
 
-def test_a_slot_that_is_opened_during_a_reservation_sends_no_ask(start_cluster):
+def test_a_slot_that_is_opened_during_a_reservation_sends_no_ask_and_is_not_empty(start_cluster):
     cluster = start_cluster(*ON)
     source, target, _ = in_order(cluster)
     key, slot, admin = KEYS[source], key_slot(KEYS[source].encode()), cluster.admins[source]
     client = cluster.connect(3, ("MGET", *KEYS))
+    lister, counter = cluster.direct(source), cluster.direct(source)
     cluster.admins[target].ask("CLUSTER", "SETSLOT", slot, "IMPORTING", cluster.ids[source])
     with held_up(cluster, client, INCREMENTS):
         opening = transaction(("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[target]))
         assert admin.pipeline(*opening)[-1] == [b"OK"]
+        lister.post(("CLUSTER", "GETKEYSINSLOT", slot, 10))
+        counter.post(("CLUSTER", "COUNTKEYSINSLOT", slot))
         assert admin.ask("INCR", key).startswith("-TRYAGAIN")
-    assert client.next() == [1, 1, 1]
+    assert (client.next(), lister.next(), counter.next()) == ([1, 1, 1], [key.encode()], 1)
 
 
 def test_only_a_key_that_a_reserved_transaction_may_create_gets_no_ask(start_cluster):
