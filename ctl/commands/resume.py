@@ -8,12 +8,12 @@ from typing import Any
 import click
 
 from ctl.commands.change import ChangeOptions, accept_data_option, journal_option, run_and_report, run_options
-from ctl.commands.common import Decorated, Verb, maxmemory_option
+from ctl.commands.common import Decorated, Verb, confirm, maxmemory_option
 from ctl.commands.unfinished import (
     find_unfinished,
     nothing_unfinished,
+    outgrown_limits,
     with_journal_passwords,
-    with_memory_risks,
 )
 from ctl.errors import UsageError
 from ctl.execute.change import resume
@@ -48,11 +48,14 @@ def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
     if found is None:
         nothing_unfinished(opts)
         return
-    found = with_memory_risks(opts, found, backward=False)
+    risks = outgrown_limits(opts, found.change, backward=False)
+    found = replace(found, change=replace(found.change, risks=(*found.change.risks, *risks)))
     if no_rewrite:
         found = replace(found, change=_without_rewrites(found.change))
     if not opts.as_json:
         print_plan(stderr(), found.change)
+    if risks:
+        confirm("Go on?", yes=opts.yes, as_json=opts.as_json)
     run_and_report(opts, lambda on_event: resume(opts.location, found, on_event))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -11,8 +12,8 @@ from ctl.commands.common import Verb, confirm, maxmemory_option
 from ctl.commands.unfinished import (
     find_unfinished,
     nothing_unfinished,
+    outgrown_limits,
     with_journal_passwords,
-    with_memory_risks,
 )
 from ctl.execute.change import rollback
 from ctl.render.change import print_plan
@@ -39,7 +40,9 @@ def undo(opts: ChangeOptions) -> None:
     if found is None:
         nothing_unfinished(opts)
         return
-    found = with_memory_risks(opts, found, backward=True)
+    risks = [f"After the rollback, {each}" for each in outgrown_limits(opts, found.change, backward=True)]
+    if found.change.verb == "set-config":  # the plan's own risks are those of the new values
+        found = replace(found, change=replace(found.change, risks=tuple(risks)))
     if not opts.as_json:
         print_plan(stderr(), found.change)
     confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from ctl.commands.change import (
         ChangeOptions,  # loads all code for changes; `status` and `check` need none
     )
+    from ctl.plan.change import Change
 
 
 def with_journal_passwords(opts: ChangeOptions) -> ChangeOptions:
@@ -50,13 +51,13 @@ def find_unfinished(opts: ChangeOptions) -> UnfinishedChange | None:
     return leftover(snapshot)
 
 
-def with_memory_risks(opts: ChangeOptions, found: UnfinishedChange, *, backward: bool) -> UnfinishedChange:
-    """Adds the nodes that have outgrown the maxmemory which they would get now. Raises CtlError."""
+def outgrown_limits(opts: ChangeOptions, change: Change, *, backward: bool) -> tuple[str, ...]:
+    """A sentence for each node that is above the maxmemory which it would get now. Raises CtlError."""
     from ctl.execute.steps import with_newcomers  # as above
     from ctl.plan.change import Configure
     from ctl.plan.set_config import memory_risks
 
-    change, risks = found.change, list(found.change.risks)
+    risks: list[str] = []
     for step in change.steps:
         if isinstance(step, Configure) and step.values.keys() & {"maxmemory", "maxmemory-policy"}:
             snapshot = run(opts.location.look)
@@ -64,7 +65,7 @@ def with_memory_risks(opts: ChangeOptions, found: UnfinishedChange, *, backward:
             for view in snapshot.views:
                 values = before.get(view.myself.node_id, {}) if backward else step.values
                 risks += memory_risks(ClusterSnapshot((view,), {}), values)
-    return replace(found, change=replace(change, risks=tuple(dict.fromkeys(risks))))
+    return tuple(risks)
 
 
 def unfinished_findings(local: LocalCluster | None, snapshot: ClusterSnapshot) -> list[Finding]:

@@ -598,8 +598,7 @@ async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member])
         try:
             await _set(context, member, step.values)
         except CtlError as error:
-            # Clients may rely on the new values by now. But the test of trust needs the former certificates.
-            if context.is_step_resumed and not is_unchecked:
+            if context.is_step_resumed:  # clients may rely on the new values by now
                 raise
             await _set_back(context, step, nodes[:at])
             if isinstance(error.__cause__, LinkError):  # the node may have the new values
@@ -624,6 +623,11 @@ async def _can_test_trust(context: ChangeContext, step: Configure, nodes: list[M
         return False
     if nodes[0].line.bus_port and await connects_over_tls(context.fleet, *nodes[:2]):
         return True
+    if nodes[0].line.bus_port and context.is_step_resumed:  # the new certificate may be the reason
+        with suppress(CtlError):  # the former files may be gone
+            await _set_back(context, step, nodes[:2])
+        if await connects_over_tls(context.fleet, *nodes[:2]):
+            return True
     context.note_once(f"ctl cannot test whether the nodes' {AUTHORITY} verifies the new certificate.")
     return False
 

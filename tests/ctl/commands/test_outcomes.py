@@ -125,7 +125,16 @@ def test_a_rollback_reports_evictions_at_a_node_that_has_joined_since(ctl: Any, 
     send(port, "SETRANGE big 20000000 x")
     wait_until(lambda: send(port + 1, "DBSIZE") == 2)
     risks = ctl.json("rollback", "--yes")["risks"]
-    assert {risk.split()[0] for risk in risks} == {f"127.0.0.1:{each}" for each in (port, port + 1)}
+    assert {risk.split()[3] for risk in risks} == {f"127.0.0.1:{each}" for each in (port, port + 1)}
+
+
+def test_resume_asks_before_it_evicts(ctl: Any, create: Create) -> None:
+    port = create(1, 0, "--node-option=maxmemory-policy=allkeys-lru")
+    with unwritable(ctl.directory / str(port) / "node.conf"):
+        ctl("set-config", "maxmemory", "10mb", f"--addr=127.0.0.1:{port}", "--yes", status=1)
+    send(port, "CONFIG SET maxmemory 0", "SETRANGE big 20000000 x")  # as after a restart
+    assert "evict keys at once" in " ".join(ctl("resume", status=2).split())
+    assert send(port, "DBSIZE") == 2
 
 
 def test_a_refusal_in_a_resumed_change_sets_no_value_back(ctl: Any, create: Create) -> None:

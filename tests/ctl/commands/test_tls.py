@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import redis
@@ -12,6 +13,7 @@ from click.testing import CliRunner
 
 from archiving import Archiver
 from ctl.cli import cli
+from ctl.errors import CtlError
 from ctl.execute import bus_probe
 from programs import program
 
@@ -295,7 +297,7 @@ def test_a_separate_client_certificate_stays(
 
 @pytest.mark.extended
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
-@pytest.mark.parametrize("is_trusted", [True, False])
+@pytest.mark.parametrize(("is_trusted", "is_resumed"), [(True, False), (False, False), (False, True)])
 def test_remote_nodes_keep_no_certificate_that_only_ctl_trusts(
     ctl: Any,
     free_run: Callable[[int], int],
@@ -303,6 +305,7 @@ def test_remote_nodes_keep_no_certificate_that_only_ctl_trusts(
     monkeypatch: pytest.MonkeyPatch,
     server: str,
     is_trusted: bool,
+    is_resumed: bool,
 ) -> None:
     import trustme  # slow to import
 
@@ -321,10 +324,15 @@ def test_remote_nodes_keep_no_certificate_that_only_ctl_trusts(
 
     async def probe_then_hurry(*arguments: Any) -> bool:
         connects = await probe(*arguments)
-        monkeypatch.setattr(bus_probe, "PATIENCE_S", 60 if is_trusted else 1)
+        monkeypatch.setattr(bus_probe, "PATIENCE_S", 1 if connects and not is_trusted else 60)
         return connects
 
     monkeypatch.setattr("ctl.execute.steps.connects_over_tls", probe_then_hurry)
     options = f"--addr={port}", f"--cacert={both}", f"--new-cert={new}", f"--new-key={new}", "--yes"
-    assert "cannot test" not in ctl("rotate-certificates", *tls, *options, status=0 if is_trusted else 1)
+    request = "rotate-certificates", *tls, *options
+    if is_resumed:
+        with patch("ctl.execute.steps._try_certificate", side_effect=CtlError("stopped after one node")):
+            ctl(*request, status=1)
+        request = "resume", *tls, *options[:2]
+    assert "cannot test" not in ctl(*request, status=0 if is_trusted else 1)
     assert (old if is_trusted else new).name not in ctl("call", "CONFIG", "GET", "tls-cert-file")
