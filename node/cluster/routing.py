@@ -206,6 +206,10 @@ class Router:
             return None
         return self._redirect(b"MOVED", client, slot, owner)
 
+    def may_get_keys(self, slot: int) -> bool:
+        """Whether a transaction with a reservation may yet use this migrating slot."""
+        return slot in self._core.state.migrating and self._reservations.holds(slot)
+
     def keeps_channels(self, slot: int) -> bool:
         """Whether shard channels of `slot` may have subscribers here."""
         state = self._core.state

@@ -161,7 +161,15 @@ def countkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) ->
     slot = integer(argv[2])
     if not 0 <= slot < SLOT_COUNT:
         raise CommandError(b"ERR Invalid slot")
-    return number(client.db.slot_count(slot))
+    if not (count := client.db.slot_count(slot)):
+        _require_unreserved(access, slot)
+    return number(count)
+
+
+def _require_unreserved(access: ClusterAccess, slot: int) -> None:
+    """A tool hands an empty slot over. Outside a transaction, the request has waited for reservations."""
+    if access.cluster.router.may_get_keys(slot):
+        raise CommandError(b"TRYAGAIN A transaction has reserved the slot")
 
 
 @command(
@@ -175,8 +183,10 @@ def getkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> b
     slot, limit = integer(argv[2]), integer(argv[3])
     if not 0 <= slot < SLOT_COUNT or limit < 0:
         raise CommandError(b"ERR Invalid slot or number of keys")
-    keys = client.db.slot_keys(slot, limit)
-    return bulks(keys) if keys else access.migrations.key_moves.report_empty(client, slot)
+    if keys := client.db.slot_keys(slot, limit):
+        return bulks(keys)
+    _require_unreserved(access, slot)
+    return access.migrations.key_moves.report_empty(client, slot)
 
 
 def _replicas(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:

@@ -284,6 +284,9 @@ cdef class Reservations:
         """Whether a transaction may have been admitted with one of these keys of a migrating slot."""
         return any([(<Grant> grant).may_need(slot, keys) for grant in self._granted.values()])
 
+    def holds(self, int slot):
+        return self._state.is_reserved(slot, True)
+
     def has_writes(self):
         """Whether a transaction may yet write, even while the node is paused."""
         return any([(<Grant> grant).writes for grant in self._granted.values()])

@@ -332,8 +332,10 @@ def test_a_slot_that_is_opened_during_a_reservation_sends_no_ask_and_is_not_empt
     with held_up(cluster, client, INCREMENTS):
         opening = transaction(("CLUSTER", "SETSLOT", slot, "MIGRATING", cluster.ids[target]))
         assert admin.pipeline(*opening)[-1] == [b"OK"]
-        lister.post(("CLUSTER", "GETKEYSINSLOT", slot, 10))
-        counter.post(("CLUSTER", "COUNTKEYSINSLOT", slot))
+        listing, counting = ("CLUSTER", "GETKEYSINSLOT", slot, 10), ("CLUSTER", "COUNTKEYSINSLOT", slot)
+        assert [each[:9] for each in admin.pipeline(*transaction(listing, counting))[-1]] == ["-TRYAGAIN"] * 2
+        lister.post(listing)
+        counter.post(counting)
         assert admin.ask("INCR", key).startswith("-TRYAGAIN")
     assert (client.next(), lister.next(), counter.next()) == ([1, 1, 1], [key.encode()], 1)
 
