@@ -55,7 +55,10 @@ def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
     if not opts.as_json:
         print_plan(stderr(), found.change)
     if risks:
-        confirm("Go on?", yes=opts.yes, as_json=opts.as_json)
+        try:
+            confirm("Go on?", yes=opts.yes, as_json=opts.as_json)
+        except UsageError as error:  # JSON and the dashboard have shown no plan
+            raise UsageError(risks[0], "To go on anyway, run `ctl cluster resume --yes`.") from error
     run_and_report(opts, lambda on_event: resume(opts.location, found, on_event))
 
 

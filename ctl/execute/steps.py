@@ -623,7 +623,8 @@ async def _can_test_trust(context: ChangeContext, step: Configure, nodes: list[M
         return False
     if nodes[0].line.bus_port and await connects_over_tls(context.fleet, *nodes[:2]):
         return True
-    if nodes[0].line.bus_port and context.is_step_resumed:  # the new certificate may be the reason
+    bus = await readable_settings(context.fleet, _address_of(nodes[0]), "tls-cluster")
+    if context.is_step_resumed and bus == {"tls-cluster": "yes"}:  # the new certificate may be the reason
         with suppress(CtlError):  # the former files may be gone
             await _set_back(context, step, nodes[:2])
         if await connects_over_tls(context.fleet, *nodes[:2]):

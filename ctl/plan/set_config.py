@@ -69,16 +69,29 @@ def risks_of(replaced: Collection[str], password: str) -> tuple[str, ...]:
     )
 
 
+def _limit_bytes(maxmemory: str, info: Mapping[str, str]) -> int:
+    if maxmemory.endswith("%") and maxmemory[:-1].isdecimal():
+        whole_bytes = int(info.get("container_memory_limit", 0)) or int(info.get("total_system_memory", 0))
+        return whole_bytes * int(maxmemory[:-1]) // 100
+    return parse_size(maxmemory) or 0
+
+
 def memory_risks(snapshot: ClusterSnapshot, values: Mapping[str, str]) -> tuple[str, ...]:
-    """A sentence about the fullest node that new values would leave above its maxmemory."""
-    over = []
+    """A sentence about the fullest node that new values would leave above its maxmemory, and one about each
+    node whose size is not known yet.
+    """
+    over, loading = [], []
     for view in snapshot.views:
         old = Capacity.of(view.address, view.info)
-        limit_bytes = parse_size(values.get("maxmemory", str(old.limit_bytes))) or 0
+        limit_bytes = _limit_bytes(values.get("maxmemory", str(old.limit_bytes)), view.info)
         new = replace(old, limit_bytes=limit_bytes, policy=values.get("maxmemory-policy", old.policy).lower())
-        if 0 < limit_bytes < new.used_bytes and (limit_bytes, new.evicts) != (old.limit_bytes, old.evicts):
+        if not limit_bytes or (limit_bytes, new.evicts) == (old.limit_bytes, old.evicts):
+            continue
+        if limit_bytes < new.used_bytes:
             over.append(new)
-    return tuple(
+        elif new.evicts and view.info.get("loading") == "1":
+            loading.append(f"{view.address} is loading, so with maxmemory {size(limit_bytes)} it may evict.")
+    return tuple(loading) + tuple(
         f"{node.address} uses {size(node.used_bytes)}, so with maxmemory {size(node.limit_bytes)} it will "
         + ("evict keys at once. That cannot be undone." if node.evicts else "refuse writes.")
         for node in sorted(over, key=lambda each: (each.evicts, each.used_bytes))[-1:]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.set_config import pairs_of, plan_set_config
+from ctl.plan.set_config import memory_risks, pairs_of, plan_set_config
 from ctl.plan.steps import PlanError
 
 
@@ -26,6 +26,24 @@ def test_pairs() -> None:
     for args in (["a"], ["a", "1", "A", "2"]):
         with pytest.raises(PlanError):
             pairs_of(args)
+
+
+@pytest.mark.parametrize(
+    ("maxmemory", "info", "risk"),
+    [
+        ("4%", {}, "will evict"),
+        ("6%", {}, ""),
+        ("6%", {"container_memory_limit": "500"}, "will evict"),
+        ("60", {}, ""),
+        ("60", {"loading": "1"}, "may evict"),
+        ("0", {"loading": "1"}, ""),
+    ],
+)
+def test_the_risk_of_a_new_limit(clusters: Any, maxmemory: str, info: dict[str, str], risk: str) -> None:
+    specs = clusters.three_shards()
+    specs[0].info.update(info, used_memory="50", total_system_memory="1000", maxmemory_policy="allkeys-lru")
+    risks = memory_risks(clusters.build(*specs[:3]), {"maxmemory": maxmemory})
+    assert [risk in each for each in risks] == [True] * bool(risk)
 
 
 def test_previous_values_are_recorded(clusters: Any) -> None:
