@@ -15,32 +15,36 @@ from ctl.commands.unfinished import (
     outgrown_limits,
     with_journal_passwords,
 )
+from ctl.errors import UsageError
 from ctl.execute.change import rollback
 from ctl.render.change import print_plan
 from ctl.render.console import stderr
 
 
 @click.command("rollback", cls=Verb, example="ctl cluster rollback")
+@click.option("--unless-evicting", is_flag=True, hidden=True)  # for the dashboard, which cannot ask
 @journal_option
 @maxmemory_option
 @accept_data_option
 @run_options
-def command(**options: Any) -> None:
+def command(unless_evicting: bool, **options: Any) -> None:
     """Undo an interrupted change.
 
     Steps are undone in reverse order. A slot that is only partly moved is finished first, so that no key is
     ever unavailable. A removed node cannot be brought back; use resume then.
     """
-    undo(with_journal_passwords(ChangeOptions.of(options)))
+    undo(with_journal_passwords(ChangeOptions.of(options)), unless_evicting=unless_evicting)
 
 
-def undo(opts: ChangeOptions) -> None:
+def undo(opts: ChangeOptions, *, unless_evicting: bool = False) -> None:
     """Implements `rollback` for both clusters and sentinels. Raises CtlError."""
     found = find_unfinished(opts)
     if found is None:
         nothing_unfinished(opts)
         return
     risks = [f"After the rollback, {each}" for each in outgrown_limits(opts, found.change, backward=True)]
+    if risks and (unless_evicting or (opts.as_json and not opts.yes)):
+        raise UsageError(risks[0], "To go on anyway, run `ctl cluster rollback --yes`.")
     if found.change.verb == "set-config":  # the plan's own risks are those of the new values
         found = replace(found, change=replace(found.change, risks=tuple(risks)))
     if not opts.as_json:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ctl.commands.common import run
-from ctl.errors import CtlError
+from ctl.errors import CtlError, UnreachableError
 from ctl.execute.journal import UnfinishedChange, at_work, involving, journals_of, unfinished
 from ctl.execute.local.cluster import LocalCluster
 from ctl.plan.findings.finding import Finding
@@ -61,6 +61,8 @@ def outgrown_limits(opts: ChangeOptions, change: Change, *, backward: bool) -> t
     for step in change.steps:
         if isinstance(step, Configure) and step.values.keys() & {"maxmemory", "maxmemory-policy"}:
             snapshot = run(opts.location.look)
+            if silent := [member.name for member in snapshot.members if not member.reachable]:
+                raise UnreachableError(f"{listed(silent, 'does')} not answer", "Try again when all nodes do.")
             before = with_newcomers(step, change.roster, snapshot).before
             for view in snapshot.views:
                 values = before.get(view.myself.node_id, {}) if backward else step.values

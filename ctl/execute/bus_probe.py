@@ -20,13 +20,13 @@ LOOK_EVERY_S = 0.05
 PATIENCE_S = 10.0
 
 
-async def connects_over_tls(fleet: Fleet, node: Member, other: Member) -> bool:
-    """False also if their bus has no TLS, or if they refuse these commands."""
-    if node.view is None or other.view is None:
-        return False
+async def connects_over_tls(fleet: Fleet, node: Member, other: Member) -> bool | None:
+    """None if they have no bus with TLS, or if they refuse these commands."""
+    if node.view is None or other.view is None or not node.line.bus_port:
+        return None
     sender, receiver = node.view.address, other.view.address
     if await readable_settings(fleet, sender, "tls-cluster") != {"tls-cluster": "yes"}:
-        return False
+        return None
 
     async def received() -> str | None:
         info = parse_info(reply_text(await fleet.call(receiver, "CLUSTER", "INFO")))
@@ -42,4 +42,4 @@ async def connects_over_tls(fleet: Fleet, node: Member, other: Member) -> bool:
                 await fleet.call(sender, *meet_command(other.view))
             await trio.sleep(LOOK_EVERY_S)
         return await received() != before
-    return False
+    return None

@@ -621,10 +621,9 @@ async def _can_test_trust(context: ChangeContext, step: Configure, nodes: list[M
     """Whether the first two nodes connect before a change of certificates. ctl may trust more CAs."""
     if PAIR[0] not in step.values or len(nodes) < 2:
         return False
-    if nodes[0].line.bus_port and await connects_over_tls(context.fleet, *nodes[:2]):
+    if connects := await connects_over_tls(context.fleet, *nodes[:2]):
         return True
-    bus = await readable_settings(context.fleet, _address_of(nodes[0]), "tls-cluster")
-    if context.is_step_resumed and bus == {"tls-cluster": "yes"}:  # the new certificate may be the reason
+    if connects is False and context.is_step_resumed:  # the new certificate may be the reason
         with suppress(CtlError):  # the former files may be gone
             await _set_back(context, step, nodes[:2])
         if await connects_over_tls(context.fleet, *nodes[:2]):

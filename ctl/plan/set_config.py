@@ -76,6 +76,11 @@ def _limit_bytes(maxmemory: str, info: Mapping[str, str]) -> int:
     return parse_size(maxmemory) or 0
 
 
+def _victims(policy: str) -> str:
+    """allkeys, volatile or noeviction."""
+    return policy.partition("-")[0]
+
+
 def memory_risks(snapshot: ClusterSnapshot, values: Mapping[str, str]) -> tuple[str, ...]:
     """A sentence about the fullest node that new values would leave above its maxmemory, and one about each
     node whose size is not known yet.
@@ -85,11 +90,13 @@ def memory_risks(snapshot: ClusterSnapshot, values: Mapping[str, str]) -> tuple[
         old = Capacity.of(view.address, view.info)
         limit_bytes = _limit_bytes(values.get("maxmemory", str(old.limit_bytes)), view.info)
         new = replace(old, limit_bytes=limit_bytes, policy=values.get("maxmemory-policy", old.policy).lower())
-        if not limit_bytes or (limit_bytes, new.evicts) == (old.limit_bytes, old.evicts):
+        has_other_victims = _victims(new.policy) != _victims(old.policy)
+        if not limit_bytes or (limit_bytes == old.limit_bytes and not has_other_victims):
             continue
+        is_stricter = has_other_victims or not 0 < old.limit_bytes <= limit_bytes
         if limit_bytes < new.used_bytes:
             over.append(new)
-        elif new.evicts and view.info.get("loading") == "1":
+        elif is_stricter and new.evicts and view.info.get("loading") == "1":
             loading.append(f"{view.address} is loading, so with maxmemory {size(limit_bytes)} it may evict.")
     return tuple(loading) + tuple(
         f"{node.address} uses {size(node.used_bytes)}, so with maxmemory {size(node.limit_bytes)} it will "

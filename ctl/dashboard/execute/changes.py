@@ -140,7 +140,8 @@ class ChangeLauncher:
 
     def rollback(self, journal: str | None) -> None:
         """Starts to roll back the stopped change. Raises CtlError."""
-        self._begin(["rollback", "--yes", "--json", *_journal_option(journal)], "rollback")
+        own = ["--yes", "--unless-evicting", "--json"]
+        self._begin(["rollback", *own, *_journal_option(journal)], "rollback")
 
     def stop(self) -> None:
         """Acts like Ctrl-C: the work in progress ends cleanly first. Raises CtlError."""

@@ -37,6 +37,7 @@ def test_pairs() -> None:
         ("60", {}, ""),
         ("60", {"loading": "1"}, "may evict"),
         ("0", {"loading": "1"}, ""),
+        ("60", {"loading": "1", "maxmemory": "55"}, ""),
     ],
 )
 def test_the_risk_of_a_new_limit(clusters: Any, maxmemory: str, info: dict[str, str], risk: str) -> None:
@@ -44,6 +45,13 @@ def test_the_risk_of_a_new_limit(clusters: Any, maxmemory: str, info: dict[str, 
     specs[0].info.update(info, used_memory="50", total_system_memory="1000", maxmemory_policy="allkeys-lru")
     risks = memory_risks(clusters.build(*specs[:3]), {"maxmemory": maxmemory})
     assert [risk in each for each in risks] == [True] * bool(risk)
+
+
+@pytest.mark.parametrize(("policy", "risks"), [("allkeys-lru", 1), ("volatile-ttl", 0)])
+def test_a_policy_that_takes_other_keys_is_a_risk(clusters: Any, policy: str, risks: int) -> None:
+    specs = clusters.three_shards()
+    specs[0].info.update(used_memory="50", maxmemory="40", maxmemory_policy="volatile-lru")
+    assert len(memory_risks(clusters.build(*specs[:3]), {"maxmemory-policy": policy})) == risks
 
 
 def test_previous_values_are_recorded(clusters: Any) -> None:
