@@ -62,7 +62,8 @@ def outgrown_limits(opts: ChangeOptions, change: Change, *, backward: bool) -> t
         if isinstance(step, Configure) and step.values.keys() & {"maxmemory", "maxmemory-policy"}:
             snapshot = run(opts.location.look)
             if silent := [member.name for member in snapshot.members if not member.reachable]:
-                raise UnreachableError(f"{listed(silent, 'does')} not answer", "Try again when all nodes do.")
+                hint = "Try again when all nodes do. `ctl cluster fix --forget` removes a lost one."
+                raise UnreachableError(f"{listed(silent, 'does')} not answer", hint)
             before = with_newcomers(step, change.roster, snapshot).before
             for view in snapshot.views:
                 values = before.get(view.myself.node_id, {}) if backward else step.values
