@@ -349,6 +349,8 @@ def test_migrate_refuses_a_value_that_it_cannot_copy(write, room_mb):
     with testing.Node(config={"worker-threads": 1}) as node, testing.Node() as target:
         node.call("EVAL", fill, 0, write, bytes(10_000))
         _limit(node.pid, room_mb * MB)
+        with pytest.raises(testing.Error, match=r"^OOM "):  # so that the node looks at its limit again
+            node.call("SETRANGE", "new", 200 * MB, "v")
         with pytest.raises(testing.Error, match=r"^OOM "):
             node.call("MIGRATE", "127.0.0.1", target.port, "k", 0, 60_000)
         assert (node.call("DEL", "k"), target.call("DBSIZE")) == (1, 0)
