@@ -75,7 +75,7 @@ cdef class Grant:
             poke_int(&state.reserved[each.slot], state.reserved[each.slot] + change)
 
     cdef bint may_need(self, int slot, list keys) except -1:
-        """It has not listed the keys of a slot that has been opened since."""
+        """True for any key of a slot that was opened after the grant, since those were not listed."""
         for each in (<Reserved*> self.slots.start)[:self.slots.size // sizeof(Reserved)]:
             if each.slot == slot:
                 return each.was_served == SERVED or not self.moving_keys.isdisjoint(keys)
