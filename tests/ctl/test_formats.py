@@ -76,7 +76,6 @@ def test_a_backup_is_intact(folder: Path) -> None:
     assert sum(isinstance(item, Library) for item in items) == 3
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("commit", "values"), [("71b9b744", [b"012", b"0123"]), ("e2f0ad68", [b"012"])])
 def test_an_archive_can_be_restored(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, commit: str, values: list[bytes]

@@ -97,7 +97,6 @@ def test_an_announced_ip_address_has_no_short_form() -> None:
     assert matching("10.0:6379", [Identity([("10.1.1.1", 6379)], hostname="10.0.0.1")], lambda n: n) == []
 
 
-@pytest.mark.extended
 def test_verbs_take_a_dns_name_in_a_cluster_with_zones(ctl: Any, free_run: Any) -> None:
     ctl("create", "--nodes", "3", "--replicas", "0", "--zones", "3", "--base-port", str(free_run(3)))
     port = ctl.cluster.nodes[1].port

@@ -63,7 +63,6 @@ def test_the_cron_job_runs_a_backup(cluster: str, root: Path, tmp_path: Path) ->
     assert "test restore" in run(words[0], str(tmp_path / "b"), *words[2:], SHOAL_ADDR=cluster)
 
 
-@pytest.mark.extended
 def test_the_container_continues_until_it_is_stopped(
     cluster: str, compose: Any, compose_with: Any, tmp_path: Path
 ) -> None:
@@ -98,7 +97,6 @@ def archiver_options(root: Path) -> list[str]:
     return line.split()[4:]
 
 
-@pytest.mark.extended
 def test_the_archiver_continues_the_series_until_it_is_stopped(
     cluster: str, root: Path, tmp_path: Path
 ) -> None:

@@ -21,7 +21,7 @@ from node.config.file import parse_arguments
 from programs import program
 from waiting import wait_until
 
-pytestmark = [pytest.mark.needs("kubernetes/helm"), pytest.mark.extended]
+pytestmark = pytest.mark.needs("kubernetes/helm")
 
 RELEASED = ROOT / "tests" / "fixtures" / "kubernetes" / "e2f0ad68"
 

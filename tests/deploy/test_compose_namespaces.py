@@ -308,7 +308,6 @@ def outside(site: Site, host: str) -> list[str]:
 
 
 @pytest.mark.parametrize("kind", [Namespaces, pytest.param(Loopback, marks=pytest.mark.slow)])
-@pytest.mark.extended
 def test_compose_up_serves_this_machine_and_containers(site: Callable[..., Site], kind: type[Site]) -> None:
     """With no variable set. A second `up` finds the cluster and is content."""
     here = site(kind)
@@ -321,7 +320,6 @@ def test_compose_up_serves_this_machine_and_containers(site: Callable[..., Site]
     assert here.stop_nodes() == [0] * 6
 
 
-@pytest.mark.extended
 def test_announced_to_other_machines_with_a_password(site: Callable[..., Site]) -> None:
     """SHOAL_ANNOUNCE, SHOAL_BIND and SHOAL_PASSWORD: clients of another machine, of this one and inside."""
     if reason := Namespaces.missing():

@@ -87,7 +87,6 @@ def service_links(manifests: Mapping[str, Any]) -> dict[str, str]:
     return links
 
 
-@pytest.mark.extended
 def test_probes_hooks_and_ctl_work_with_the_variables_of_a_kubelet(
     manifests: Mapping[str, Any], root: Path, tmp_path: Path, private_network: list[str]
 ) -> None:
@@ -323,7 +322,6 @@ def pods(manifests: Mapping[str, Any], root: Path, tmp_path: Path) -> Iterator[P
 
 
 @pytest.mark.needs("ip", "unshare", "nsenter")
-@pytest.mark.extended
 def test_durable_pods_with_tls_and_ipv6_restart_at_new_addresses_and_upload_a_backup(
     root: Path, tmp_path: Path
 ) -> None:
@@ -365,7 +363,6 @@ def upload_a_backup(pods: Pods, job: Mapping[str, Any]) -> None:
 
 
 @pytest.mark.needs("ip", "unshare", "nsenter", "redis-cli")
-@pytest.mark.extended
 def test_the_cluster_forms_changes_shape_and_survives_its_pods(pods: Pods) -> None:
     pods.start_autopilot()
     pods.start(*pods.names)

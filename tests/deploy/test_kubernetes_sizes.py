@@ -52,7 +52,6 @@ def test_pods_that_hold_data_request_all_their_memory(file: str, kind: str) -> N
     assert memory_bytes(manifest, "requests") == memory_bytes(manifest)
 
 
-@pytest.mark.extended
 def test_the_volume_holds_a_full_node_that_is_overwritten_twice(
     tmp_path: Path, private_network: list[str]
 ) -> None:
@@ -86,7 +85,6 @@ def is_rewrite_behind(client: redis.Redis) -> bool:
     )
 
 
-@pytest.mark.extended
 def test_the_backup_job_has_the_memory_to_test_a_full_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -105,7 +103,6 @@ def test_the_backup_job_has_the_memory_to_test_a_full_node(
         assert "a restore cannot be tested here" in CliRunner().invoke(cli, backup).output
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("setting", ["yes", "no"])
 def test_temporary_nodes_compress_strings_if_the_cluster_has(
     setting: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

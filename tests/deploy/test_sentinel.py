@@ -107,7 +107,6 @@ def containers(
         process.wait()
 
 
-@pytest.mark.extended
 def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Containers) -> None:
     """With a password that has everything in it which a file could misread."""
     for name in ("server-1", "server-2", "server-3"):
@@ -136,7 +135,6 @@ def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Contain
     assert file.stat().st_mode & 0o077 == 0  # it holds the password
 
 
-@pytest.mark.extended
 def test_a_replica_that_restarts_before_its_primary_is_not_promoted(containers: Containers) -> None:
     """It lacks the writes between its own stop and that of the primary, as after a reboot of all machines."""
     for name in ("server-1", "server-2"):
@@ -160,7 +158,6 @@ def test_a_replica_that_restarts_before_its_primary_is_not_promoted(containers: 
             wait_until(lambda: replica.get("key"), "the write is replicated", not_yet=NotThere)
 
 
-@pytest.mark.extended
 def test_a_replica_outlasts_the_volume_of_its_primary(containers: Containers) -> None:
     for name in ("server-1", "server-2"):
         containers.start(name)
@@ -177,7 +174,6 @@ def test_a_replica_outlasts_the_volume_of_its_primary(containers: Containers) ->
         assert wait_until(lambda: [replica.get("key")], not_yet=NotThere) == [b"value"]
 
 
-@pytest.mark.extended
 def test_a_primary_without_its_volume_starts_as_a_replica(containers: Containers) -> None:
     """Replicas would copy an empty primary once it has a few keys, or has restarted again."""
     servers = ("server-1", "server-2", "server-3")
@@ -198,7 +194,6 @@ def test_a_primary_without_its_volume_starts_as_a_replica(containers: Containers
         wait_until(lambda: primary.get("key"), not_yet=NotThere)
 
 
-@pytest.mark.extended
 def test_a_promoted_server_without_its_volume_does_not_copy_the_old_primary(containers: Containers) -> None:
     """It would pass that old data on to its own replica."""
     containers.start("server-3")
@@ -214,7 +209,6 @@ def test_a_promoted_server_without_its_volume_does_not_copy_the_old_primary(cont
             shutil.rmtree(containers.directory / "server-2")
 
 
-@pytest.mark.extended
 def test_a_planned_failover_does_not_promote_a_replica_without_a_link(containers: Containers) -> None:
     """As when servers are restarted in turn, and the replica is not in sync yet."""
     for name in ("server-1", "server-2"):
@@ -301,7 +295,6 @@ def test_a_unit_keeps_the_file_that_is_written_to(root: Path, tmp_path: Path, ki
     assert (config[directives.PORT], config[directives.SUPERVISED]) == (7000, "systemd")
 
 
-@pytest.mark.extended
 def test_a_unit_without_its_state_starts_as_a_replica(
     containers: Containers, root: Path, tmp_path: Path
 ) -> None:

@@ -9,13 +9,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
 import redis
 
 from manifests import ROOT
 from waiting import wait_until
-
-pytestmark = pytest.mark.extended
 
 
 @contextmanager

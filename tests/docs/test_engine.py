@@ -36,7 +36,6 @@ main()
 """
 
 
-@pytest.mark.extended
 def test_the_file_that_adds_a_command_is_all_that_it_takes(
     free_port: Callable[[], int], tmp_path: Path
 ) -> None:

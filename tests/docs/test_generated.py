@@ -84,7 +84,6 @@ def undescribed(info: bytes) -> Iterator[str]:
         yield from (line for line in lines if not re.fullmatch(pattern, line.partition(":")[0]))
 
 
-@pytest.mark.extended
 def test_every_field_of_info_is_described(shoal_sentinel: Sentinels) -> None:
     config = {"appendonly": "yes", "worker-threads": 2}
     with Cluster(shards=1, replicas=1, proxy=True, config=config) as cluster:

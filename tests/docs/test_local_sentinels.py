@@ -6,8 +6,6 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-
 SERVERS, SENTINELS = "6379", "26379"
 REPLACED = (
     f"for port in $(seq {SENTINELS} $(({SENTINELS} + 2))); do "
@@ -15,7 +13,6 @@ REPLACED = (
 )
 
 
-@pytest.mark.extended
 def test_every_line_works_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],

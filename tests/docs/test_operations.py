@@ -8,7 +8,6 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 
@@ -43,7 +42,6 @@ def directives(first: str) -> str:
     return block
 
 
-@pytest.mark.extended
 def test_three_durable_nodes_keep_a_default_pipeline_whole(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:
@@ -59,7 +57,6 @@ def test_three_durable_nodes_keep_a_default_pipeline_whole(
     assert commands.count(b"MULTI SET SET EXEC") >= 2
 
 
-@pytest.mark.extended
 def test_every_line_for_several_machines_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:
@@ -75,7 +72,6 @@ def test_every_line_for_several_machines_works_as_typed(
     assert "10.0.0.1:7000" not in status
 
 
-@pytest.mark.extended
 def test_a_cluster_grows_shrinks_and_is_upgraded_under_load(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int]
 ) -> None:

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
 import redis
 
 from archiving import Archiver, as_argument
 from shoal.testing import Cluster
 
 
-@pytest.mark.extended
 def test_deleted_keys_come_back_by_pattern(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path
 ) -> None:

@@ -24,7 +24,6 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.extended
 def test_every_line_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], clone: Path, private_network: list[str]
 ) -> None:
@@ -42,7 +41,6 @@ def test_every_line_works_as_typed(
     assert "b'hello from Python'" in reported
 
 
-@pytest.mark.extended
 def test_make_leaves_the_cluster_in_shoal_dir_alone(
     run_typed: Callable[..., str], clone: Path, private_network: list[str]
 ) -> None:

@@ -24,7 +24,6 @@ OLD, NEW = "first", "second"
 TLS = "--tls --cacert old/ca.crt --cert old/node.crt --key old/node.key"
 
 
-@pytest.mark.extended
 def test_a_password_is_changed_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int]
 ) -> None:
@@ -70,7 +69,6 @@ def login(tmp_path: Path) -> Callable[[str, str], dict[str, Any]]:
     return arguments
 
 
-@pytest.mark.extended
 def test_certificates_and_their_authority_are_changed_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],
@@ -114,7 +112,6 @@ def _shown(port: int, folder: Path) -> str:
         return ssl.DER_cert_to_PEM_cert(secure.getpeercert(binary_form=True) or b"")
 
 
-@pytest.mark.extended
 def test_certificates_of_sentinels_are_changed_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],
@@ -164,7 +161,6 @@ def test_certificates_of_sentinels_are_changed_as_typed(
 
 
 @pytest.mark.needs("valkey-9/valkey-server")
-@pytest.mark.extended
 def test_sentinels_of_valkey_are_named_and_can_be_left_out(
     run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int], login: Any
 ) -> None:

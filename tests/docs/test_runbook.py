@@ -48,8 +48,7 @@ def runs(heading: str, *numbers: int) -> Callable[[Any], Any]:
     """Gives a test the blocks of a section that its `recipe` must run, in turn; by default, the first."""
     names = [(heading, number) for number in numbers or (0,)]
     tested.update(names)
-    given = pytest.mark.parametrize("recipe", [names], indirect=True, ids=[heading])
-    return lambda test: pytest.mark.extended(given(test))
+    return pytest.mark.parametrize("recipe", [names], indirect=True, ids=[heading])
 
 
 def test_every_recipe_has_a_test() -> None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-
 SERVER = """
 exec < <(yes)  # to whatever ctl asks
 ip link set lo up
@@ -21,7 +19,6 @@ redis-cli -p 6379 SET greeting again
 """
 
 
-@pytest.mark.extended
 def test_every_line_from_sentinels_to_a_cluster_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:

@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
 
-
-@pytest.mark.extended
 def test_the_example_runs(typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path) -> None:
     run_typed(typed("docs/testing.md"), tmp_path)

@@ -112,7 +112,6 @@ def assert_cleaned_up(terminal: Terminal) -> None:
     terminal.expect("wait; find . -type f", "")
 
 
-@pytest.mark.extended
 def test_losing_a_node(terminal: Terminal) -> None:
     either_replica = r":700[12]\b"
     for command, shown in steps("losing-a-node.md"):
@@ -120,7 +119,6 @@ def test_losing_a_node(terminal: Terminal) -> None:
     assert_cleaned_up(terminal)
 
 
-@pytest.mark.extended
 @pytest.mark.needs("redis-server")
 def test_moving_in(terminal: Terminal) -> None:
     visits = r'^"?(\d+)"?$'
@@ -130,7 +128,6 @@ def test_moving_in(terminal: Terminal) -> None:
     assert_cleaned_up(terminal)
 
 
-@pytest.mark.extended
 def test_undoing_a_deletion(terminal: Terminal, directory: Path) -> None:
     """As the page asks, times are copied from earlier output, and the archive catches up between commands."""
     archive = ArchiveFolder(directory / "data" / "archive")
@@ -143,7 +140,6 @@ def test_undoing_a_deletion(terminal: Terminal, directory: Path) -> None:
     assert_cleaned_up(terminal)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     ("heading", "shape", "directives"),
     [

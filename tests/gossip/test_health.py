@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from random import Random
 
-import pytest
-
 from gossip.health import LATE_MS, DownReason
 from gossip.messages import Fail
 from gossip.settings import Settings
@@ -94,7 +92,6 @@ def test_a_stalled_node_reads_pending_messages_first(cluster: InstantCluster) ->
         assert a.core.ok
 
 
-@pytest.mark.extended
 def test_a_partitioned_primary_stops_before_its_successor_serves() -> None:
     """Whenever the cut comes, and whatever the nodes had heard of each other by then."""
     timeout_ms = 2_000

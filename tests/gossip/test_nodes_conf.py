@@ -177,7 +177,6 @@ PEERS = st.sampled_from([B, C])
         max_size=30,
     )
 )
-@pytest.mark.extended
 def test_appended_lines_are_equivalent_to_a_rewritten_file(
     changes: list[tuple[int, str | None, str | None, bool]],
 ) -> None:
@@ -300,7 +299,6 @@ records = st.builds(
 
 @settings(max_examples=150, deadline=None)
 @given(records)
-@pytest.mark.extended
 def test_any_record_survives_the_file(record: NodeRecord) -> None:
     alone = replace(
         record, flags=NodeFlag.MYSELF | NodeFlag.PRIMARY, replica_of="", migrating={}, importing={}
@@ -412,7 +410,6 @@ def test_added_lines_count_without_the_last_line_break() -> None:
 
 @settings(max_examples=200, deadline=None)
 @given(st.data())
-@pytest.mark.extended
 def test_a_damaged_file_loads_or_is_refused(data: st.DataObject) -> None:
     damaged = bytearray((FILES / "redis-7.2.conf").read_bytes())
     for offset in data.draw(st.lists(st.integers(0, len(damaged) - 1), min_size=1, max_size=4)):

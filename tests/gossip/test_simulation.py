@@ -37,7 +37,6 @@ FAST = Settings(node_timeout_ms=2_000)
 
 
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
-@pytest.mark.extended
 def test_scenario(path: Path) -> None:
     """The file says what must happen, and why."""
     scenarios.run(path.read_text())
@@ -73,7 +72,6 @@ def test_a_trace_that_differs_is_shown() -> None:
 # --- one after the other -----------------------------------------------------------------------------------
 
 
-@pytest.mark.extended
 def test_five_replicas_are_elected_one_after_the_other() -> None:
     """Each new primary dies at once, before any sibling has got its stream: their data are the shard's."""
     cluster = Cluster(4, 18, FAST)
@@ -95,7 +93,6 @@ def owner_of_slot_0(cluster: Cluster) -> int:
 
 
 @pytest.mark.parametrize("seed", slow_after(6, range(FIRST_SEED, END_SEED)), ids="seed-{}".format)
-@pytest.mark.extended
 def test_random_faults(seed: int) -> None:
     """Six nodes with a replica each, or nine with two: rules hold at all times, and all ends well."""
     node_count, replicas = (9, 2) if seed % 3 == 2 else (6, 1)
@@ -103,13 +100,11 @@ def test_random_faults(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", slow_after(2, range(500, 508)), ids="seed-{}".format)
-@pytest.mark.extended
 def test_random_faults_while_slots_move(seed: int) -> None:
     play(seed, 6, 1, chaos_ms=30_000, moves=True)
 
 
 @pytest.mark.parametrize("seed", [105, 112, 123], ids="seed-{}".format)
-@pytest.mark.extended
 def test_disks_that_forget_lose_no_confirmed_write(seed: int) -> None:
     """After a power failure nodes.conf may be some versions old: what nodes have claimed, others know."""
     play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1, disks_forget=True)
@@ -123,7 +118,6 @@ def test_many_disks_that_forget_lose_no_confirmed_write(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", slow_after(1, [1000, 1001]), ids="seed-{}".format)
-@pytest.mark.extended
 def test_random_faults_among_thirty_nodes(seed: int) -> None:
     play(seed, 30, 1, chaos_ms=8_000)
 
@@ -155,7 +149,6 @@ def test_two_hundred_nodes_replace_five_primaries() -> None:
 DIGEST_SCRIPT = "from gossip.testing.chaos import play; print(play(7, 6, 1, 20_000).digest)"
 
 
-@pytest.mark.extended
 def test_a_seed_determines_the_run() -> None:
     """Byte for byte and in another process too, where hashes of texts and addresses differ."""
     here = play(7, 6, 1, chaos_ms=20_000).digest
@@ -174,7 +167,6 @@ def without_fsync(save: Callable[..., None]) -> Callable[..., None]:
     return save_without_fsync
 
 
-@pytest.mark.extended
 def test_a_failure_prints_its_seed_and_is_reproducible(monkeypatch: pytest.MonkeyPatch) -> None:
     """A core that never waits for the disk is caught, the same way each time."""
     monkeypatch.setattr(Context, "save", without_fsync(Context.save))
@@ -297,7 +289,6 @@ def test_checker_detects_a_cluster_that_has_not_converged(
 
 
 @pytest.mark.parametrize("number", [1, 2, 4], ids=["old-primary", "voter", "replica"])
-@pytest.mark.extended
 def test_a_crash_between_any_two_effects_of_a_failover_does_no_harm(number: int) -> None:
     """The node dies before its first, second, … effect of a manual failover; all recovers each time."""
     for effects_before in range(300):

@@ -59,7 +59,6 @@ def failover_ms(shards: int, replicas: int, voters: list[int], witnesses: int, w
 
 
 @pytest.mark.parametrize(("replicas", "witnesses", "wanted"), [(1, 1, 0), (2, 0, 0), (2, 0, 1)])
-@pytest.mark.extended
 def test_one_and_two_shards_fail_over_as_fast_as_three(replicas: int, witnesses: int, wanted: int) -> None:
     three_ms = failover_ms(3, replicas, [], 0, wanted)
     assert failover_ms(1, replicas, [1, 2, 3], witnesses, wanted) <= 1.1 * three_ms
@@ -78,17 +77,9 @@ LAYOUTS = {  # shards, replicas, witnesses, voters, and the nodes of each zone
 
 
 @pytest.mark.parametrize(
-    ("fault", "wanted"),
-    [
-        ("partition", 1),
-        *(
-            pytest.param(*each, marks=pytest.mark.extended)
-            for each in [("partition", 0), ("power", 0), ("power", 1)]
-        ),
-    ],
+    ("fault", "wanted"), [("partition", 1), ("partition", 0), ("power", 0), ("power", 1)]
 )
 @pytest.mark.parametrize("layout", LAYOUTS)
-@pytest.mark.extended
 def test_any_one_zone_may_be_lost(layout: str, fault: str, wanted: int) -> None:
     """A durable shard that is left without a replica serves only reads."""
     shards, replicas, witnesses, voters, zones = LAYOUTS[layout]
@@ -110,7 +101,6 @@ def test_any_one_zone_may_be_lost(layout: str, fault: str, wanted: int) -> None:
 
 @pytest.mark.parametrize("is_behind", [False, True])
 @pytest.mark.parametrize("voters", [[], [1, 2, 3]], ids=["primaries", "named"])
-@pytest.mark.extended
 def test_a_replica_succeeds_a_short_lived_winner_only_with_its_data(
     voters: list[int], is_behind: bool
 ) -> None:
@@ -146,7 +136,6 @@ def test_a_rebooted_primary_that_was_accepted_is_no_copy_after_a_partition() -> 
 
 
 @pytest.mark.parametrize("seed", slow_after(7, range(140)), ids="seed-{}".format)
-@pytest.mark.extended
 def test_random_faults_while_the_voters_change(seed: int) -> None:
     play(seed)
 
@@ -231,7 +220,6 @@ def without_fsync(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Context, "save", lambda self, **_: save(self))
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     ("mutate", "complaint"),
     [

@@ -80,7 +80,6 @@ def shard(cluster: InstantCluster) -> list[Resident]:
 
 
 @pytest.mark.parametrize("settings", [SETTINGS, DURABLE], ids=["ordinary", "durable"])
-@pytest.mark.extended
 def test_one_shard_fails_over_as_fast_as_three_and_repeatedly(cluster: InstantCluster, settings) -> None:
     three = InstantCluster()
     nodes = three.cluster(3, 2, settings)
@@ -171,7 +170,6 @@ def test_a_candidate_pauses_before_it_asks_a_better_sibling_again(cluster: Insta
 # changes
 
 
-@pytest.mark.extended
 def test_sets_of_every_size_and_the_way_back_cost_no_outage(cluster: InstantCluster) -> None:
     nodes = cluster.cluster(2, 3)
     for node in nodes:
@@ -223,7 +221,6 @@ def test_a_dead_voter_is_replaced_and_can_then_be_forgotten(
 
 @pytest.mark.parametrize("is_first", [True, False], ids=["first set", "later set"])
 @pytest.mark.parametrize("step", list(VoterStep)[2:], ids=lambda step: step.name)
-@pytest.mark.extended
 def test_a_change_outlives_its_proposer_and_restarts(
     cluster: InstantCluster, step: VoterStep, is_first: bool
 ) -> None:

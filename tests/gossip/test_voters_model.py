@@ -8,8 +8,6 @@ import pytest
 
 from spin import violation
 
-pytestmark = pytest.mark.extended
-
 MODEL = Path(__file__).with_name("voters.pml")
 
 

@@ -282,7 +282,6 @@ quick = settings(max_examples=150, deadline=None)
 
 @quick
 @given(messages)
-@pytest.mark.extended
 def test_what_is_encoded_decodes_to_the_same(message: Message) -> None:
     decoded = decode(encode(message))
     assert decoded == message
@@ -291,7 +290,6 @@ def test_what_is_encoded_decodes_to_the_same(message: Message) -> None:
 
 @quick
 @given(messages, st.data())
-@pytest.mark.extended
 def test_a_truncated_frame_is_a_wire_error(message: Message, data: st.DataObject) -> None:
     frame = encode(message)
     with pytest.raises(WireError):
@@ -300,7 +298,6 @@ def test_a_truncated_frame_is_a_wire_error(message: Message, data: st.DataObject
 
 @quick
 @given(messages, st.data())
-@pytest.mark.extended
 def test_a_mutated_frame_decodes_or_is_a_wire_error(message: Message, data: st.DataObject) -> None:
     """Nothing else may escape, and what decodes can be encoded again."""
     frame = bytearray(encode(message))
@@ -322,7 +319,6 @@ def test_a_mutated_frame_decodes_or_is_a_wire_error(message: Message, data: st.D
 
 @quick
 @given(st.lists(messages, max_size=3), st.data())
-@pytest.mark.extended
 def test_messages_do_not_depend_on_how_the_stream_is_cut(sent: list[Message], data: st.DataObject) -> None:
     stream = b"".join(map(encode, sent))
     cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)), max_size=6)))

@@ -19,8 +19,6 @@ import pytest
 from preloaded import preloaded
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 ROOT = Path(__file__).parents[2]
 ERRORS = ["ENOBUFS", "ENOMEM", "EPROTO", "EPERM", "EHOSTUNREACH", "EACCES", "ENFILE"]
 FAILURES_PER_S_MAX = 50

@@ -492,7 +492,6 @@ def restarts(ready_node: Start, tmp_path: Path) -> Restarts:
     return Restarts(ready_node, tmp_path / "data")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("turned_off", ["by a restart", "by CONFIG SET"])
 def test_a_later_snapshot_wins_over_an_outdated_aof(restarts: Restarts, turned_off: str) -> None:
     client = restarts.start("yes")
@@ -510,7 +509,6 @@ def test_a_later_snapshot_wins_over_an_outdated_aof(restarts: Restarts, turned_o
     assert restarts.start("yes").call("GET", "key") == b"4"
 
 
-@pytest.mark.extended
 def test_redis_loads_a_snapshot_that_names_an_aof(restarts: Restarts, start_redis: Start) -> None:
     restarts.start("yes").call("SET", "key", "value")
     restarts.stop()
@@ -521,7 +519,6 @@ def test_redis_loads_a_snapshot_that_names_an_aof(restarts: Restarts, start_redi
         assert client.call("GET", "key") == b"value"
 
 
-@pytest.mark.extended
 def test_a_durable_shard_keeps_the_writes_made_without_its_aof() -> None:
     config = {"min-replicas-to-acknowledge": 1, "appendonly": "yes", "save": "3600 1"}
     with Cluster(shards=1, replicas=1, config=config) as cluster:
@@ -537,7 +534,6 @@ def test_a_durable_shard_keeps_the_writes_made_without_its_aof() -> None:
             cluster.settle()
 
 
-@pytest.mark.extended
 def test_an_aof_that_was_not_loaded_is_not_outdated(restarts: Restarts, start_node: Start) -> None:
     restarts.start("yes").call("SET", "key", "only in the AOF")
     restarts.kill()
@@ -556,7 +552,6 @@ def test_an_aof_that_was_not_loaded_is_not_outdated(restarts: Restarts, start_no
     assert restarts.start("yes").call("GET", "key") == b"again"
 
 
-@pytest.mark.extended
 def test_the_snapshot_of_another_node_does_not_outdate_an_aof(restarts: Restarts, ready_node: Start) -> None:
     restarts.start("yes", "--save", "").call("SET", "key", "ours")
     other = ready_node("--dir", str(restarts.directory), "--save", "").connect()

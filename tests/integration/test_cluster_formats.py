@@ -17,7 +17,7 @@ from waiting import wait_until
 FOLDERS = sorted(path.parent for path in (Path(__file__).parents[1] / "fixtures/formats").glob("*/shard"))
 UNSHARDED = {"cluster-databases": "16", "cluster-unsharded-databases": "yes"}
 
-pytestmark = [pytest.mark.extended, pytest.mark.parametrize("folder", FOLDERS, ids=lambda path: path.name)]
+pytestmark = pytest.mark.parametrize("folder", FOLDERS, ids=lambda path: path.name)
 
 
 def assert_answers(url, folder, source):

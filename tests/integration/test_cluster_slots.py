@@ -14,8 +14,6 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 VALKEY = "valkey-9/valkey-server"
 MARK = re.compile(r"^[^-]+-")
 SLOT = key_slot(b"{b}")

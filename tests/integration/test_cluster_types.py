@@ -12,8 +12,6 @@ from redis.cluster import RedisCluster
 from connections import cluster_client
 from shoal.testing import Cluster
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(scope="module")
 def client() -> Iterator[RedisCluster]:

@@ -19,8 +19,6 @@ from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Error, Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 ON = {"string-compression": "yes", "enable-debug-command": "yes", "repl-backlog-size": "64kb"}
 TAGS = sorted(range(800), key=lambda tag: key_slot(b"%d" % tag))
 

@@ -21,8 +21,6 @@ from redis.retry import Retry
 
 from waiting import PACE_S, freeze, wait_until
 
-pytestmark = pytest.mark.extended
-
 DIRECTIVES = (
     "cluster-ping-interval=750",
     "cluster-node-timeout=15000",

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
-
 from gossip.slots import key_slot
 from rare_words import FILL_WITH_RARE_WORDS
 from shared_names import LISTS, fill_rare_lists, sharing_count
 from shoal.testing import Cluster, Node
 from waiting import wait_until
-
-pytestmark = pytest.mark.extended
 
 AOF = {"appendonly": "yes", "appendfsync": "no"}
 

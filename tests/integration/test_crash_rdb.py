@@ -17,8 +17,6 @@ from redis.retry import Retry
 from held_snapshots import HELD_US
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 DEADLINE_S = 60.0
 
 

@@ -17,8 +17,6 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 DATABASES = (0, 1, 3)
 KEYS = [f"k{number}" for number in range(300)]
 CONFIG = {"cluster-databases": 4, "cluster-node-timeout": 10_000}

@@ -16,8 +16,6 @@ from programs import find
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 Start = Callable[..., Any]
 
 SCRIPT = """local a = redis.call('SET', KEYS[1], ARGV[1])

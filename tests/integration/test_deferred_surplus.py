@@ -14,8 +14,6 @@ from address_space import room_of
 from shoal.testing import Cluster, Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 LIMIT = 20 << 20
 CONFIG = {
     "maxmemory": LIMIT,

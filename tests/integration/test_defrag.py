@@ -14,8 +14,6 @@ import every_type
 from held_snapshots import HELD_US
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 Words = tuple[object, ...]
 measures_pages = pytest.mark.skipif("PYTHONMALLOC" in os.environ, reason="a sanitizer has its own allocator")

@@ -14,8 +14,6 @@ from connections import wait_for_log
 from shoal.testing import Cluster, Server
 from waiting import freeze, wait_until
 
-pytestmark = pytest.mark.extended
-
 DEADLINE_S = 30.0
 
 

@@ -129,7 +129,6 @@ def test_a_large_request_that_was_served_is_not_counted_beside_its_value(ready_n
     assert [client.reply(), client.reply()] == [b"OK", b"OK"]
 
 
-@pytest.mark.extended
 def test_reading_an_imported_key_takes_no_memory(new_cluster):
     cluster = new_cluster(2, {"maxmemory-policy": "allkeys-lru"})
     source, target = cluster.primaries
@@ -145,7 +144,6 @@ def allocated_bytes(node) -> int:
     return stats[stats.index(b"total.allocated") + 1]
 
 
-@pytest.mark.extended
 def test_finished_saves_and_syncs_keep_no_memory():
     config = {"enable-debug-command": "yes", "repl-diskless-sync-delay": 0}
     with Node(config=config) as primary, Node() as replica:
@@ -161,7 +159,6 @@ def test_finished_saves_and_syncs_keep_no_memory():
         wait_until(lambda: allocated_bytes(replica) < limit_bytes, "the replica has freed its buffers")
 
 
-@pytest.mark.extended
 def test_finished_slot_moves_keep_little_memory(new_cluster):
     cluster = new_cluster(2, {"cluster-databases": 16})
     source, target = cluster.nodes
@@ -180,7 +177,6 @@ def test_info_shows_at_once_what_is_freed_without_a_change(ready_node):
     assert after < before - MB // 2
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_keys_from_before_an_lru_policy_survive_a_restart(ready_node, tmp_path, appendonly):
     files = ("--dir", str(tmp_path), "--appendonly", appendonly)

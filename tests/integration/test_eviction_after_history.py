@@ -10,8 +10,6 @@ from redis import Redis
 from shoal.testing import Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 CONFIG = {"maxmemory-policy": "allkeys-random", "repl-backlog-size": "16kb", "repl-diskless-sync-delay": 0}
 
 

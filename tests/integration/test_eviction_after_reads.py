@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
 from redis import Redis
 
 from shoal.testing import Cluster, Node
 from waiting import wait_until
-
-pytestmark = pytest.mark.extended
 
 
 def fill(client: Redis, free_bytes: int) -> None:

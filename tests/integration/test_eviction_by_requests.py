@@ -12,8 +12,6 @@ from redis import OutOfMemoryError, Redis
 from shoal.testing import Cluster, Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture
 def client() -> Iterator[Redis]:

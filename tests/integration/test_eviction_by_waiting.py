@@ -13,8 +13,6 @@ from node.resp.encode import command
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 ROOM_BYTES = 1 << 20
 
 

@@ -10,8 +10,6 @@ from redis import Redis
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 KEYS = 16_000
 VALUE_BYTES = 4_000_000
 

@@ -13,8 +13,6 @@ from held_snapshots import HELD_US
 from shoal.testing import Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 DATA_BYTES = 30 << 20
 """The bounds leave room for a third of this in buffers that a stalled thread holds."""
 

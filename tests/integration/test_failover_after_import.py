@@ -12,8 +12,6 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 KEY = "{b}"
 SLOT = key_slot(KEY.encode())
 CONFIG = {"appendonly": "yes", "cluster-node-timeout": 20_000, "loglevel": "verbose"}

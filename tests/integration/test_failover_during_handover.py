@@ -10,8 +10,6 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.mark.parametrize("side", ["source", "target"])
 def test_a_hand_over_waits_for_the_end_of_a_planned_failover(side: str) -> None:

@@ -8,8 +8,6 @@ import pytest
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 
 

@@ -14,8 +14,6 @@ from transcripts import RECORDINGS, wrong_answers
 from waiting import wait_until
 from wire import Wire
 
-pytestmark = pytest.mark.extended
-
 
 def test_skipped_data_of_a_module_is_logged(ready_node: Callable[..., Any], tmp_path: Path) -> None:
     definitions = bytes.fromhex("f7 81 7edfe29dd7b1d418 0201 0201 00")

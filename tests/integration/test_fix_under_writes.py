@@ -11,8 +11,6 @@ import redis
 from ctl.execute import repairs
 from shoal.testing import Cluster
 
-pytestmark = pytest.mark.extended
-
 KEY, OTHER = "{b}1", "{b}2"
 
 

@@ -13,8 +13,6 @@ import redis
 import every_type
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 PAGE_BYTES = 4096
 MB = 1 << 20
 

@@ -13,8 +13,6 @@ import redis
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def answers(client: redis.Redis) -> bool:
     with suppress(redis.ConnectionError):

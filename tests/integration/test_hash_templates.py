@@ -27,7 +27,6 @@ def fill(call):
         call("HSET", f"{{b}}{number}", *(each for pair in FIELDS.items() for each in pair))
 
 
-@pytest.mark.extended
 def test_after_a_full_sync_and_a_reload(ready_node):
     primary = ready_node("--repl-diskless-sync-delay", "0")
     fill(primary.connect().call)
@@ -41,7 +40,6 @@ def test_after_a_full_sync_and_a_reload(ready_node):
     assert call("HMGET", "{b}99", *FIELDS) == list(FIELDS.values())
 
 
-@pytest.mark.extended
 def test_after_a_slot_migration():
     with Cluster(shards=2, replicas=1) as cluster:
         source, target = cluster.primaries
@@ -52,7 +50,6 @@ def test_after_a_slot_migration():
         wait_until(lambda: sorted(usage(node.call)[1] for node in cluster.nodes) == [0, 0, 100, 100])
 
 
-@pytest.mark.extended
 def test_after_a_restart_from_an_aof_of_commands():
     with Node(config={"appendonly": "yes", "aof-use-rdb-preamble": "no"}) as node:
         for key in range(10):
@@ -83,7 +80,6 @@ def size_of_keys(call):
     return call("EVAL", total, 1, "{b}")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_hashes_with_gaps_and_many_orders_keep_their_size_in_a_restart(preamble):
     with Node(config={"appendonly": "yes", "aof-use-rdb-preamble": preamble}) as node:
@@ -94,7 +90,6 @@ def test_hashes_with_gaps_and_many_orders_keep_their_size_in_a_restart(preamble)
         assert 0 < size_of_keys(node.call) <= before
 
 
-@pytest.mark.extended
 def test_hashes_with_gaps_and_many_orders_keep_their_size_in_a_move():
     with Cluster(shards=2, replicas=0) as cluster:
         source, target = cluster.primaries

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
-
 from shoal.testing import Cluster
 from waiting import wait_until
 
 
-@pytest.mark.extended
 def test_a_link_that_was_opened_during_a_one_sided_cut_is_replaced() -> None:
     with Cluster(shards=1, config={"cluster-node-timeout": 3000}) as cluster:
         primary, replica = cluster.nodes

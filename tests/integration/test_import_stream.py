@@ -11,8 +11,6 @@ from connections import raw_client
 from slot_moves import REDIS, SHOAL, VALKEY, Node, fill, form, moving, outcome, start_move
 from waiting import standing_still, wait_until
 
-pytestmark = pytest.mark.extended
-
 Start = Callable[..., Node]
 BOTH_PROTOCOLS = pytest.mark.parametrize("pulled", [False, True], ids=["sent", "pulled"])
 

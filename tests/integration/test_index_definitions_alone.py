@@ -9,8 +9,6 @@ import redis
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 VECTOR = "SCHEMA v VECTOR HNSW 8 TYPE FLOAT32 DISTANCE_METRIC L2"
 REFUSED = {
     "ON HASH PREFIX 1 p": "No schema found",

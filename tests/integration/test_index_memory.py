@@ -8,8 +8,6 @@ import redis
 from connections import shut_down
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 INDEXES, KEYS = 40, 3000
 SCHEMA = "t TEXT g TAG n NUMERIC v VECTOR HNSW 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2"
 CACHE = ("--maxmemory-policy", "allkeys-lru", "--repl-diskless-sync-delay", "0", "--save", "")

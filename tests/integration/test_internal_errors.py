@@ -23,7 +23,7 @@ from connections import raw_client
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = [pytest.mark.extended, pytest.mark.internal_errors]
+pytestmark = pytest.mark.internal_errors
 
 HERE = Path(__file__).parent
 OPTIONS = ("--loadmodule", str(HERE / "bugs.py"), "--enable-debug-command", "yes", "--appendonly", "yes")

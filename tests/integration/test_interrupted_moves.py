@@ -18,8 +18,6 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SLOT = 77
 KEYS = [key for number in range(200_000) if key_slot((key := f"k{number}").encode()) == SLOT]
 CONFIG = {

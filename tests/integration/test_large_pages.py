@@ -6,8 +6,6 @@ import pytest
 
 from preloaded import preloaded
 
-pytestmark = pytest.mark.extended
-
 LARGE_PAGES = r"""
 #include <dlfcn.h>
 #include <errno.h>

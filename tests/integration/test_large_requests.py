@@ -17,8 +17,6 @@ from shoal import testing
 from waiting import wait_until
 from wire import Wire
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 MEMBER = "m" * 1024
 TOO_LARGE = "OOM the reply is too large for the available memory or the output buffer limit"

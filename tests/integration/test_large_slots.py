@@ -11,8 +11,6 @@ from address_space import room_of
 from connections import redis_client
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 SLOT = 15495  # of {a}
 COUNT = 50_000

@@ -8,8 +8,6 @@ from redis import Redis
 from shoal.testing import Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 CACHE = {"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "repl-diskless-sync-delay": 0}
 COUNT, PLAIN_BYTES = 20, 1_000_000
 

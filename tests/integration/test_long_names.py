@@ -10,8 +10,6 @@ import pytest
 from address_space import room_of
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 NAME = os.urandom(20 * MB)
 VALUE = bytes(5 * MB)

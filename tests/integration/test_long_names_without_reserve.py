@@ -11,8 +11,6 @@ import pytest
 from address_space import room_of
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 NAME = b"{a}" + os.urandom(20 * MB).hex().encode()
 SLOT = 15495

@@ -10,8 +10,6 @@ import pytest
 from connections import raw_client
 from shoal.testing import Cluster, Server
 
-pytestmark = pytest.mark.extended
-
 LOOKS = [
     "CLUSTER SLOT-STATS SLOTSRANGE 0 16383",
     "CLUSTER SLOT-STATS SLOTSRANGE 100 299",

@@ -11,8 +11,6 @@ import pytest
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 COUNT = 12_000
 ASKED = ("VSIM", "v", "ELE", "7", "TRUTH", "COUNT", 5)
 

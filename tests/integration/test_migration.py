@@ -17,8 +17,6 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 NODE_TIMEOUT_MS = 5000
 DEADLINE_S = 60.0
 OVER = ("success", "failed", "cancelled")

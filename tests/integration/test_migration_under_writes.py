@@ -26,8 +26,6 @@ from slot_moves import (
 )
 from waiting import standing_still, wait_until
 
-pytestmark = pytest.mark.extended
-
 WRITERS = 4
 VALUE = "v" * 100_000
 PATIENT = {"cluster-node-timeout": 60_000}  # the stopped target must not count as failed

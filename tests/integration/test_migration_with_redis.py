@@ -14,8 +14,6 @@ from held_snapshots import HELD_US
 from slot_moves import REDIS, SLOT, Node, attach, fill, form
 from waiting import standing_still, wait_until
 
-pytestmark = pytest.mark.extended
-
 GONE = (redis.ConnectionError, redis.TimeoutError)
 
 

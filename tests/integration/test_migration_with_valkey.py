@@ -15,8 +15,6 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 Pair = tuple[redis.Redis, redis.Redis]
 
 SLOT = key_slot(b"{b}")

@@ -25,8 +25,6 @@ from programs import program, server_program
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 REDIS, VALKEY, SHOAL = "redis-8/redis-server", "valkey-9/valkey-server", "shoal"
 NODE_TIMEOUT_MS = 3000
 NODE = {"cluster-node-timeout": NODE_TIMEOUT_MS}

@@ -14,8 +14,6 @@ from ctl.execute.slots.slot_move import KeyMover
 from gossip.slots import database_slot, key_slot
 from shoal.testing import Cluster
 
-pytestmark = pytest.mark.extended
-
 KEYS = 10_000
 SLOTS = f"{key_slot(b'b')},{database_slot(1)}"
 

@@ -21,8 +21,6 @@ from programs import program
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 eventually = partial(wait_until, not_yet=redis.RedisError)
 """A node that comes or goes may answer with errors for a while."""
 

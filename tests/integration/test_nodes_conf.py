@@ -13,8 +13,6 @@ import pytest
 from node.cluster.service import SYNC_AFTER_S
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def _owner(node):
     client = node.connect()

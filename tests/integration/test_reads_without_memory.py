@@ -11,8 +11,6 @@ import pytest
 from address_space import room_of
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 LONG = 40 * MB
 COUNT = ("LIMIT", 0, 0, "TIMEOUT", 0)

@@ -63,7 +63,6 @@ def test_the_record_for_redis_has_the_language_and_the_flags(ready_node, tmp_pat
     assert {b"french", b"NOHL", b"MAXTEXTFIELDS"} < {*read_definitions(record).indexes[0].arguments}
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("version", [27, 28])
 def test_a_slot_migration_brings_indexes_or_fails(cluster_node, tmp_path, version):
     commands = encode_command(restoring(version)) * 2 + encode_command(["_FT.DICTADD", "w", "one"])

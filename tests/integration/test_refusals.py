@@ -7,8 +7,6 @@ import socket
 
 import pytest
 
-pytestmark = pytest.mark.extended
-
 
 def test_a_port_in_use(start_node, free_port):
     with socket.socket() as taken:

@@ -17,8 +17,6 @@ from node.slot_migration.job import MigrationState
 from shoal.testing import Cluster, Server
 from waiting import standing_still, wait_until
 
-pytestmark = pytest.mark.extended
-
 CONFIG = {"appendonly": "yes", "cluster-node-timeout": 60_000}
 SLOT = database_slot(1)
 

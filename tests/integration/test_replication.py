@@ -399,7 +399,7 @@ def test_a_replica_that_takes_nothing_is_dropped(start: Callable[..., Server]) -
     assert "Disconnecting timedout replica (full sync)" in primary.logged()
 
 
-@pytest.mark.parametrize("threads", ["1", pytest.param("2", marks=pytest.mark.extended)])
+@pytest.mark.parametrize("threads", ["1", "2"])
 def test_the_stream_waits_on_disk_along_a_chain(start: Callable[..., Server], threads: str) -> None:
     """Later the same replica stalls, and catches up from memory while nothing more is written."""
     first, middle, last = (start("shoal", "--worker-threads", threads, *NO_PINGS) for _ in range(3))

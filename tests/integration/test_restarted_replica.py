@@ -12,8 +12,6 @@ from connections import redis_client, wait_for_log
 from shoal.testing import Cluster, Error
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 KEYS = [f"{{06S}}{number}" for number in range(300)]  # the first node's
 IMPATIENT = {"cluster-node-timeout": 1500}
 """Only for the replica. With this timeout the primaries would replace one that merely stalls."""

@@ -12,8 +12,6 @@ from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 SLOT = key_slot(b"b")
 NewCluster = Callable[..., Cluster]
 eventually = partial(wait_until, not_yet=Error)

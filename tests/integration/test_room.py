@@ -15,8 +15,6 @@ from ctl.cli import cli
 from slot_moves import REDIS, SHOAL, SLOT, VALKEY, Node, attach, fill, form, moving, outcome, start_move
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 Start = Callable[..., Node]
 Ctl = Callable[..., dict[str, Any]]
 MB = 1 << 20

@@ -15,8 +15,6 @@ from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture
 def ends(new_cluster: Callable[..., Cluster]) -> tuple[Server, Server]:

@@ -11,8 +11,6 @@ import redis
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SCHEMA = "FT.CREATE i SCHEMA g TAG SORTABLE t TEXT v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 KNN = ("FT.SEARCH", "i", "@g:{a} =>[KNN 3 @v $q]", "NOCONTENT", "PARAMS", 2, "q", struct.pack("f", 3.1))
 

@@ -12,8 +12,6 @@ from search_data import COUNT, check, define, fill
 from transcripts import RECORDINGS, making_requests
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 OPTIONS = ("--enable-debug-command", "yes", "--save", "", "--repl-diskless-sync-delay", "0")
 
 

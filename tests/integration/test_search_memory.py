@@ -16,8 +16,6 @@ from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 COUNT = 5000
 EVERYTHING = ("FT.SEARCH", "i", "*", "LIMIT", 0, COUNT)
 

@@ -15,8 +15,6 @@ from connections import raw_client
 from slot_moves import form
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 KEYS = [
     f"{prefix}:{{{number % 4}}}{number}"
     for prefix, count in (("d", 72), ("other", 16))

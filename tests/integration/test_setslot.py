@@ -12,8 +12,6 @@ from programs import program
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SLOT = 77
 
 

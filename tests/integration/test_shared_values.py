@@ -14,8 +14,6 @@ import pytest
 
 from waiting import freeze, wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 VALUE = os.urandom(MB) * 24  # more than the buffers of a socket hold
 OPTIONS = ("--save", "", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")

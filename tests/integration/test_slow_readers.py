@@ -10,8 +10,6 @@ import pytest
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 Start = Callable[..., Any]
 Request = tuple[bytes | str | int, ...]
 

@@ -8,12 +8,9 @@ from collections.abc import Callable
 from typing import Any
 
 import hiredis
-import pytest
 
 from connections import raw_client
 from shoal.testing import Cluster
-
-pytestmark = pytest.mark.extended
 
 NODE_TIMEOUT_MS = 3000
 NAP_S = 0.01

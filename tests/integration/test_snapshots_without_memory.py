@@ -8,8 +8,6 @@ from address_space import room_of
 from held_snapshots import HELD_US
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 ROOM_BYTES = 50 << 20
 OPTIONS = ("--save", "", "--rdbcompression", "no", "--enable-debug-command", "yes")
 

@@ -10,8 +10,6 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 KEY = "{b}"
 SLOT = key_slot(KEY.encode())
 CATCH_UP = "cluster-slot-migration-sync-buffer-drain-timeout"

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
 import redis
 
 from held_snapshots import HELD_US
 from shoal.testing import Node
 from waiting import wait_until
-
-pytestmark = pytest.mark.extended
 
 
 def test_the_old_data_goes_before_the_first_key_has_arrived():

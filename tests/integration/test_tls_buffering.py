@@ -12,8 +12,6 @@ from node.resp.encode import command
 from waiting import standing_still
 from wire import REPLY_DEADLINE_S
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(scope="module")
 def exchange(module_starter, tls_arguments, free_port, certificates):

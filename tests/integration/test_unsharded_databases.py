@@ -16,8 +16,6 @@ from shoal.testing import Cluster, Server
 from shoal.testing.options import Config
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 CLUSTERED = ("--cluster-enabled", "yes", "--cluster-databases", "4", "--cluster-node-timeout", "60000")
 ON = ("--cluster-unsharded-databases", "yes")
 SLOT = database_slot(1)

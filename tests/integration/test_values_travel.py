@@ -19,8 +19,6 @@ from redis.retry import Retry
 from every_type import FAR_MS, contents, fill
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SHOAL, REDIS, VALKEY, OLD_REDIS = "shoal", "redis-8/redis-server", "valkey-9/valkey-server", "redis-server"
 PEERS = [REDIS, VALKEY]
 Start = Callable[..., redis.Redis]

@@ -22,8 +22,6 @@ from recipes import recipe
 from shoal.testing import Cluster
 from waiting import PACE_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 NODE_TIMEOUT_MS = 5000
 COUNT = 300
 PARTS = 6

@@ -32,7 +32,6 @@ def test_one_node_reports_changes_and_refuses(ready_node):
     assert b"cluster_voters:primaries\r\n" in client.call("INFO", "cluster")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server"])
 def test_other_servers_join_only_while_the_primaries_vote(new_cluster, server):
     program = server_program(server)

@@ -14,8 +14,6 @@ import pytest
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 PEERS = ["redis-8/redis-server", "valkey-9/valkey-server"]
 SETTLED = b"settled"
 

@@ -14,8 +14,6 @@ from connections import raw_client
 from preloaded import SHIFTED_CLOCK, SharedNumber, preloaded
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 HOUR_S = 3600
 HOUR_MS = 1000 * HOUR_S
 DAY_S = 24 * HOUR_S

@@ -11,8 +11,6 @@ import pytest
 from preloaded import preloaded
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 COUNTING = """
 #include <dlfcn.h>
 #include <fcntl.h>

@@ -13,8 +13,6 @@ import pytest
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 DEBUG = ("--enable-debug-command", "local", "--save", "")
 

@@ -14,8 +14,6 @@ from random_commands import large_collections
 from shoal.testing import Cluster, Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 LENGTH = 200_000
 KEYS = [f"string:{number}" for number in range(12)]
 

@@ -19,8 +19,6 @@ from recorded import module_commands
 from slot_moves import REDIS, SLOT, VALKEY, Node, attach, form, moving, outcome, start_move
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 Start = Callable[..., Node]
 
 SETUP = """

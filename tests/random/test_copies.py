@@ -17,8 +17,6 @@ from random_commands.seeds import seeds
 from random_commands.table import FAMILIES
 from shoal.testing.options import Config
 
-pytestmark = pytest.mark.extended
-
 COMMANDS_PER_SEED = 4000
 WORKERS = {"worker-threads": 3}
 MAX = 2**63 - 1
@@ -48,7 +46,7 @@ def written(*lines: str) -> list[Turn]:
 @pytest.mark.parametrize(
     ("kind", "config", "commands_by_default", "share"),
     [
-        pytest.param(Standalone, {}, 28_000, 0.45, id="standalone", marks=pytest.mark.extended),
+        pytest.param(Standalone, {}, 28_000, 0.45, id="standalone"),
         pytest.param(Standalone, WORKERS, 8000, 0.2, id="standalone with workers"),
         pytest.param(Cluster, {}, 8000, 0.2, id="moving slot"),
         pytest.param(Cluster, WORKERS, 4000, 0.05, id="moving slot with workers"),

@@ -22,8 +22,6 @@ from random_commands.seeds import seeds
 from random_commands.settings import directives
 from random_commands.table import FAMILIES
 
-pytestmark = pytest.mark.extended
-
 KINDS = kinds(random.Random())
 STEPS_PER_SEED = 400
 GROWTH_MAX = 1.05

@@ -17,8 +17,6 @@ from shoal import testing
 from waiting import wait_until
 from wire import Wire
 
-pytestmark = pytest.mark.extended
-
 STEPS_PER_SEED = 1500
 COMMANDS_PER_SEED = 1800
 IN_CLUSTER = {"cluster-databases": 2, "cluster-unsharded-databases": "yes", "cluster-node-timeout": 15_000}

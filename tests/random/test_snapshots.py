@@ -42,14 +42,11 @@ from random_commands.valkey import steps_for, without_redis_fields
 from shoal import testing
 from shoal.testing.options import Config
 
-pytestmark = pytest.mark.extended
-
 WORKERS = {"worker-threads": 3}
 LONG_ROUNDS = (1000, 100, 300, 3000, 600) * 3
 Count = Callable[[int], None]
 
 slow = partial(pytest.param, marks=pytest.mark.slow)
-extended = partial(pytest.param, marks=pytest.mark.extended)
 
 
 def long_run(share: float, commands_per_seed: int = sum(LONG_ROUNDS)) -> range:
@@ -69,7 +66,7 @@ def run(search: Search, numbers: Iterable[int], turns_of: Callable[[int], list[T
     ("config", "numbers", "rounds"),
     [
         pytest.param({}, [1], [300] * len(PLANS), id="short"),
-        extended(WORKERS, [4], [300] * len(PLANS), id="short with workers"),
+        pytest.param(WORKERS, [4], [300] * len(PLANS), id="short with workers"),
         slow({}, long_run(0.5)[::2], LONG_ROUNDS, id="long"),
         slow({}, long_run(0.5)[1::2], LONG_ROUNDS, id="long with the other seeds"),
         slow(WORKERS, long_run(0.25), LONG_ROUNDS, id="long with workers"),
@@ -87,7 +84,7 @@ def test_saves_rewrites_and_syncs(
 @pytest.mark.parametrize(
     ("config", "numbers", "rounds"),
     [
-        extended({}, [1, 2], [1000, 200, 200], id="short"),
+        pytest.param({}, [1, 2], [1000, 200, 200], id="short"),
         slow({}, long_run(0.03), LONG_ROUNDS, id="long"),
         slow(WORKERS, long_run(0.02), LONG_ROUNDS, id="long with workers"),
     ],
@@ -104,7 +101,7 @@ def test_slot_migrations(
 
 @pytest.mark.parametrize(
     ("config", "numbers"),
-    [extended({}, [1], id="short"), slow(WORKERS, long_run(0.05), id="long with workers")],
+    [pytest.param({}, [1], id="short"), slow(WORKERS, long_run(0.05), id="long with workers")],
 )
 def test_large_collections(report_count: Count, config: Config, numbers: Iterable[int]) -> None:
     def turns_of(seed: int) -> list[Turn]:
@@ -119,7 +116,9 @@ def test_large_collections(report_count: Count, config: Config, numbers: Iterabl
     run(Search(Snapshotting, config), numbers, turns_of, report_count)
 
 
-@pytest.mark.parametrize("numbers", [extended([4, 5], id="short"), slow(long_run(0.1, 12_000), id="long")])
+@pytest.mark.parametrize(
+    "numbers", [pytest.param([4, 5], id="short"), slow(long_run(0.1, 12_000), id="long")]
+)
 def test_workers_that_write_at_the_same_time(
     servers: Servers, report_count: Count, numbers: Iterable[int]
 ) -> None:

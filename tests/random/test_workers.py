@@ -12,8 +12,6 @@ from contextlib import closing, contextmanager
 from functools import partial
 from itertools import permutations
 
-import pytest
-
 from programs import program
 from random_commands.clients import SAME_EVERYWHERE
 from random_commands.copies import compare, is_synced, wait_for_snapshots
@@ -27,8 +25,6 @@ from random_commands.seeds import seeds
 from random_commands.settings import compression, directives
 from random_commands.valkey import steps_for, without_redis_fields
 from shoal import testing
-
-pytestmark = pytest.mark.extended
 
 STEPS_PER_SEED = 2400
 WORKERS = {"worker-threads": 8, "min-replicas-acknowledge-timeout": 3_600_000}

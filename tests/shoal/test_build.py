@@ -64,7 +64,6 @@ def take_compiled(directory: Path) -> set[str]:
     return {file.stem for file in objects}
 
 
-@pytest.mark.extended
 def test_what_a_change_concerns_is_compiled_anew(build: Build, tmp_path: Path) -> None:
     sources = {
         "base": "cdef int twice(int n) noexcept nogil:\n    return 2 * n\n",
@@ -142,7 +141,6 @@ def often(long n):
 """
 
 
-@pytest.mark.extended
 def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_path: Path) -> None:
     """It fails with a Cython whose C is other than tools/build/effort.py expects."""
     assert build({"one": CALLERS}).returncode == 0
@@ -206,7 +204,6 @@ cdef class Number:
 """
 
 
-@pytest.mark.extended
 def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp_path: Path) -> None:
     user = "from node.sample.base cimport Number\n\ndef answer():\n    return Number().scaled()\n"
     ended = build(
@@ -222,7 +219,6 @@ def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp
     assert take_compiled(tmp_path) == {"base"}
 
 
-@pytest.mark.extended
 def test_a_module_built_from_other_declarations_is_not_imported(build: Build, tmp_path: Path) -> None:
     user = "from node.sample.base cimport twice\n\ntwice(1)\n"
     sources = {"base.pxd": INLINE, "base": IMPLEMENTED}
@@ -239,7 +235,6 @@ def test_a_module_built_from_other_declarations_is_not_imported(build: Build, tm
         assert (ended.returncode, message in ended.stderr) == (1, True), ended.stderr
 
 
-@pytest.mark.extended
 def test_gcc_takes_the_precompiled_header(build: Build) -> None:
     """It reads the text without a word where the flags do not fit. -H lists what it has taken."""
     ended = build({"one": GOOD}, CC="gcc -H")
@@ -258,7 +253,6 @@ exec gcc "$@"
 """
 
 
-@pytest.mark.extended
 def test_an_interrupted_build_leaves_no_partial_files(build: Build, tmp_path: Path) -> None:
     compiler = tmp_path / "stopped"
     compiler.write_text(STOPPED)
@@ -281,7 +275,6 @@ Translator(others).translate(source, target)
 """
 
 
-@pytest.mark.extended
 def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -> None:
     """The C is the same as when the module reads them itself, but for its order. One that imported what only
     others use might import itself.
@@ -301,7 +294,6 @@ def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -
     [(NO_HEADER, "no_such_header.h: No such file"), (NO_CYTHON, "Expected ')'")],
     ids=["C", "Cython"],
 )
-@pytest.mark.extended
 def test_a_module_that_does_not_compile_ends_the_build(
     build: Build, tmp_path: Path, source: str, reason: str
 ) -> None:
@@ -323,7 +315,6 @@ def test_a_module_that_does_not_compile_ends_the_build(
     ],
     ids=["C", "Cython"],
 )
-@pytest.mark.extended
 def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
     build: Build, source: str, warning: str
 ) -> None:
@@ -334,7 +325,6 @@ def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
     assert (sanitized.returncode, warning in sanitized.stderr) == (1, True)
 
 
-@pytest.mark.extended
 def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
     build: Build, tmp_path: Path
 ) -> None:

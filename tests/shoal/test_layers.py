@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.extended
-
 LAYERS = Path(__file__).parents[2] / ".ci" / "layers"
 CONTRACT = """
 [tool.importlinter]

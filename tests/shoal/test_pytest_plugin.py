@@ -7,8 +7,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 TESTS = """
 import pytest, redis
 
@@ -30,7 +28,6 @@ def test_a_stopped_node_is_started_again(shoal_node, round):
 """
 
 
-@pytest.mark.extended
 def test_the_fixtures_work_under_xdist_and_leave_nothing(tmp_path: Path) -> None:
     temporary = tmp_path / "temporary"
     temporary.mkdir()
@@ -73,7 +70,6 @@ def ping(call, argv):
 """
 
 
-@pytest.mark.extended
 def test_the_fixtures_work_in_a_project_with_its_own_node_gossip_and_ctl(tmp_path: Path) -> None:
     (tmp_path / "ctl").mkdir()
     for name in ("node.py", "gossip.py", "ctl/__init__.py", "settings.py"):

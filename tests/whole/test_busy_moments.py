@@ -122,7 +122,6 @@ def restored(operator: Operator, folder: Path, time_ms: int) -> dict[Location, i
     return values
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_atomic", [True, False], ids=["atomic", "key by key"])
 def test_restores_during_reshards(certificates: Path, tmp_path: Path, is_atomic: bool) -> None:
     effects = Effects.REROUTES | Effects.SPLITS_SLOTS
@@ -161,7 +160,6 @@ def restored_balances(operator: Operator, *origin: object) -> list[int]:
         return [int(each) for each in cluster.call("MGET", *TAGS)]
 
 
-@pytest.mark.extended
 def test_transfers_across_shards_keep_their_total(certificates: Path, tmp_path: Path) -> None:
     def back_up() -> Path | None:
         """On a busy machine, a backup may give up the clean cut and say so."""

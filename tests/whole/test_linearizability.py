@@ -215,7 +215,6 @@ def play(shape, faults):
     print(f"{shape}: {dict(totals)}")
 
 
-@pytest.mark.extended
 def test_a_few_faults():
     play("three copies", FAULTS_PER_ROUND)
 

@@ -141,10 +141,7 @@ def player(certificates: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     return Player(certificates, tmp_path)
 
 
-@pytest.mark.parametrize(
-    "title",
-    [pytest.param(title, marks=pytest.mark.extended if at else ()) for at, title in enumerate(SCENARIOS)],
-)
+@pytest.mark.parametrize("title", SCENARIOS)
 def test_scenario(player: Player, title: str) -> None:
     outcome = player.check(SCENARIOS[title], title)
     assert outcome.events.total() == sum(map(len, SCENARIOS[title].rounds))

@@ -62,7 +62,6 @@ def test_mistakes_change_nothing(ctl: Any, tmp_path: Path) -> None:
     assert not ctl.directory.exists()
 
 
-@pytest.mark.extended
 def test_an_interrupted_creation_is_finished(ctl: Any, tmp_path: Path) -> None:
     with Cluster(shards=3, replicas=0, joined=False, config=PATIENT) as cluster:
         file = declare(tmp_path, shards=3, replicas=0, nodes=[node.address for node in cluster.nodes])
@@ -86,7 +85,6 @@ def test_an_interrupted_creation_is_finished(ctl: Any, tmp_path: Path) -> None:
         assert "settled" in ctl("autopilot", file, *ONCE)
 
 
-@pytest.mark.extended
 def test_the_nodes_of_the_file_override_an_exported_address(ctl: Any, tmp_path: Path) -> None:
     with (
         Cluster(shards=2, replicas=0, config=PATIENT) as production,
@@ -106,7 +104,6 @@ def test_the_nodes_of_the_file_override_an_exported_address(ctl: Any, tmp_path: 
         assert "settled" in ctl("autopilot", file, *ONCE, SHOAL_ADDR=f"redis://:secret@{own.address}")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 def test_nodes_that_all_return_at_new_addresses_are_rejoined(
     ctl: Any, tmp_path: Path, free_run: Callable[[int], int], server: str
@@ -131,7 +128,6 @@ def test_nodes_that_all_return_at_new_addresses_are_rejoined(
     assert "kept" in ctl("call", "--addr", pool[0], "--node", "primaries", "GET", "key", status=None)
 
 
-@pytest.mark.extended
 def test_a_lost_local_node_is_replaced_while_writes_are_refused(ctl: Any) -> None:
     with Cluster(config={**PATIENT, "min-replicas-to-acknowledge": 1}, zones=["a", "b", "c"]) as cluster:
         ctl = replace(ctl, directory=cluster.directory)
@@ -146,7 +142,6 @@ def test_a_lost_local_node_is_replaced_while_writes_are_refused(ctl: Any) -> Non
         assert b"connected_slaves:1" in primary.call("INFO", "replication")
 
 
-@pytest.mark.extended
 def test_start_does_not_wait_for_a_forgotten_node(ctl: Any) -> None:
     with Cluster(shards=1, replicas=1, config=PATIENT) as cluster:
         ctl = replace(ctl, directory=cluster.directory)
@@ -161,7 +156,6 @@ def test_start_does_not_wait_for_a_forgotten_node(ctl: Any) -> None:
         assert [node.port for node in ctl.cluster.nodes] == [primary.port]
 
 
-@pytest.mark.extended
 def test_two_autopilots_form_one_cluster(
     tmp_path: Path, redis_server_path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -174,7 +168,6 @@ def test_two_autopilots_form_one_cluster(
     assert sum(log.read_text().count("no cluster yet") for log in tmp_path.glob("?.log")) == 1
 
 
-@pytest.mark.extended
 def test_a_running_autopilot_obeys_its_operator(
     ctl: Any, tmp_path: Path, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:

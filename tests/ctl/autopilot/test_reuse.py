@@ -18,7 +18,6 @@ def test_a_spare_that_claims_a_few_slots_is_not_a_second_cluster(clusters: Any) 
     assert choose_cluster([spare, ours], (), [view.address for view in (*ours.views, *spare.views)]) is ours
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_a_removed_replica_has_a_new_id_and_restarts_empty(ctl: Any, tmp_path: Path, appendonly: str) -> None:
     config = {"appendonly": appendonly, "cluster-node-timeout": 60_000}

@@ -14,8 +14,6 @@ from ctl.execute.local.processes import send_signal
 from programs import program
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def kill_primary(ctl: Any) -> tuple[int, list[int]]:
     """Kills the primary of a cluster with one shard. Returns its port and those of its replicas."""

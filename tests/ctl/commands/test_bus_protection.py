@@ -11,8 +11,6 @@ import pytest
 from ctl.execute.local.bus_protection import fit_bus_protection
 from small_clusters import Create, send
 
-pytestmark = pytest.mark.extended
-
 DIRECTIVE = "cluster-bus-port-protected-mode"
 
 

@@ -101,7 +101,6 @@ def quiet_check(made: Any) -> None:
 
 
 @pytest.mark.parametrize("way", [(), ("--no-atomic",)], ids=["best", "migrate"])
-@pytest.mark.extended
 def test_clients_do_not_notice_a_reshard_and_its_reversal(made: Any, way: tuple[str, ...]) -> None:
     first, *_ = ports(made)
     fill(made, 2000)
@@ -116,7 +115,6 @@ def test_clients_do_not_notice_a_reshard_and_its_reversal(made: Any, way: tuple[
     quiet_check(made)
 
 
-@pytest.mark.extended
 def test_a_saved_plan_remembers_no_atomic(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 0)
     first, second = str(port), str(port + 1)
@@ -158,7 +156,6 @@ def test_usage_errors_are_reported_before_any_change(made: Any) -> None:
     assert "nothing is unfinished" in made("resume")
 
 
-@pytest.mark.extended
 def test_a_plan_is_written_and_applied_once(made: Any, tmp_path: Path) -> None:
     first, second, *_ = ports(made)
     plan = tmp_path / "plan.json"
@@ -177,7 +174,6 @@ def test_a_plan_is_written_and_applied_once(made: Any, tmp_path: Path) -> None:
     made("rebalance", "--yes", "--threshold", "0")
 
 
-@pytest.mark.extended
 def test_slots_are_evened_out_by_keys(made: Any) -> None:
     """Four hundred keys in three slots of one node: one of them goes to each of the others."""
     first, *_ = ports(made)
@@ -200,7 +196,6 @@ def test_slots_are_evened_out_by_keys(made: Any) -> None:
     made("rebalance", "--yes", "--threshold", "0")
 
 
-@pytest.mark.extended
 def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     made("set-config", "--yes", "hash-max-listpack-entries", "77")
     replies = made.json("call", "CONFIG", "GET", "hash-max-listpack-entries")
@@ -223,7 +218,6 @@ def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     assert {reply[1] for reply in replies.values()} == {"79"}
 
 
-@pytest.mark.extended
 def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_redis: Any) -> None:
     """Nodes take no names in CLUSTER MEET."""
     new = start_redis("--cluster-enabled", "yes").port
@@ -238,7 +232,6 @@ def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_r
     assert "2 primaries will be left" in made("remove-node", str(ports(made)[0]), "--dry-run")
 
 
-@pytest.mark.extended
 def test_a_local_node_redirects_its_clients_until_it_is_removed(made: Any) -> None:
     made("add-node", "--yes")
     new = ports(made)[-1]

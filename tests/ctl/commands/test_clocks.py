@@ -14,8 +14,6 @@ import pytest
 from preloaded import SHIFTED_CLOCK, preloaded
 from small_clusters import Create, half_move, send
 
-pytestmark = pytest.mark.extended
-
 HOUR_S = 3600
 AHEAD = "min ahead of"
 

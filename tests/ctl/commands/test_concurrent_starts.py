@@ -21,8 +21,6 @@ from ctl.execute.missed_rotation import require_rotated
 from ctl.plan.proxy import proxy_directives
 from waiting import TIMEOUT_S
 
-pytestmark = pytest.mark.extended
-
 Verb = Callable[[], Awaitable[object]]
 
 

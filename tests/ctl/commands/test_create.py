@@ -222,7 +222,6 @@ def test_nodes_join_in_waves(
     assert [node["link"] for node in document["nodes"]] == [None, "up"] * 4
 
 
-@pytest.mark.extended
 def test_a_large_cluster_is_complete_when_create_returns(ctl: Any, free_run: Callable[[int], int]) -> None:
     base = free_run(33)
     shape = ("--nodes", "33", "--replicas", "2", "--node-option", "cluster-node-timeout=60000")
@@ -308,7 +307,6 @@ def test_a_cluster_that_was_given_other_ports(ctl: Any, free_run: Callable[[int]
     assert "moved" not in {finding["code"] for finding in ctl.json("check", status=1)["findings"]}
 
 
-@pytest.mark.extended
 def test_if_missing_names_the_remedy_for_a_lost_volume(ctl: Any) -> None:
     with Cluster() as cluster:
         lost, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")

@@ -82,7 +82,6 @@ def test_explain_takes_exactly_one_subject(made: Any) -> None:
     assert made.json("explain", str(ports(made)[0]))["kind"] == "node"
 
 
-@pytest.mark.extended
 def test_user_text_is_escaped_for_the_terminal(made: Any, nodes: list[Redis]) -> None:
     hostile = "\x1b]0;x\x07{tag}\u202e\u009b2K\n"
     node = ["--node", str(ports(made)[0])]
@@ -195,13 +194,11 @@ def watching(made: Any) -> Iterator[Watching]:
     watching.process.communicate()
 
 
-@pytest.mark.extended
 def test_ctrl_c_ends_watch_cleanly(watching: Watching) -> None:
     assert "watching" in watching.lines[0]
     assert watching.end() == 0
 
 
-@pytest.mark.extended
 def test_a_migrating_slot_is_reported(made: Any, nodes: list[Redis], watching: Watching) -> None:
     source, target = nodes[0].cluster("MYID"), nodes[1].cluster("MYID")
     nodes[1].execute_command("CLUSTER", "SETSLOT", 100, "IMPORTING", source)

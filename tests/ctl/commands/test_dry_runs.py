@@ -6,15 +6,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from ctl.commands.apply import read_plan
 from ctl.execute.journal import Journal, journals_of
 from ctl.execute.lock import KEY
 from programs import program
 from small_clusters import Create, send
-
-pytestmark = pytest.mark.extended
 
 
 def test_a_dry_run_needs_the_lock_and_no_unfinished_change(

@@ -16,8 +16,6 @@ from redis.retry import Retry
 
 from waiting import PACE_S, TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 KEY = "{shoal-ctl}:counter"  # in the shard of ctl's lock
 LIBRARY = "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
 

@@ -12,8 +12,6 @@ from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 LIBRARY = "#!lua name=one\nredis.register_function('f', function() return 1 end)"
 
 

@@ -13,8 +13,6 @@ from ctl.execute import steps
 from programs import program
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SERVERS = ["shoal", "redis-8/redis-server", "valkey-9/valkey-server"]
 
 

@@ -33,8 +33,6 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @dataclass
 class Broken:

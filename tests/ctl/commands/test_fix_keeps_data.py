@@ -11,8 +11,6 @@ from ctl.execute.slots.slot_move import KeyMover
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 def test_a_third_node_is_not_the_source_of_a_move(ctl: Any, create: Create, server: str) -> None:

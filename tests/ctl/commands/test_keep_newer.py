@@ -11,8 +11,6 @@ from redis import Redis, ResponseError
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 
-pytestmark = pytest.mark.extended
-
 LRU = "--node-option=maxmemory-policy=allkeys-lru"
 FIX = ("fix", "--keep=newer", "--patience=0", "--yes")
 DAY_S = 86_400

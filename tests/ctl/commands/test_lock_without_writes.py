@@ -15,8 +15,6 @@ from ctl.execute.fleet import Credentials
 from ctl.execute.lock import KEY, Lock, LockedError, locked
 from waiting import wait_until, wait_until_async
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(scope="module")
 def single(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:

@@ -18,8 +18,6 @@ from programs import program
 from small_clusters import Create, half_move, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 LIBRARY = b"#!lua name=one\nredis.register_function('f', function() return 'caf\xe9' end)"
 
 

@@ -21,8 +21,6 @@ from shoal.testing import Cluster, Node, Server
 from small_clusters import send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture
 def node() -> Iterator[Server]:

@@ -7,11 +7,9 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-import pytest
 from redis import Redis
 
 
-@pytest.mark.extended
 def test_the_port_is_named_kept_and_never_shared_with_another_cluster(
     ctl: Any, free_run: Callable[[int], int]
 ) -> None:

@@ -6,8 +6,6 @@ import redis
 from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def connect(port):
     return redis.Redis("127.0.0.1", port, socket_timeout=TIMEOUT_S, decode_responses=True)

@@ -29,7 +29,6 @@ def test_its_verbs_and_flags_exist(release: Path) -> None:
         assert set(flags.split()) <= set(now[verb]), verb
 
 
-@pytest.mark.extended
 def test_its_command_lines_give_the_same_status_and_fields(
     release: Path, shared_ctl: Any, ports: range, tmp_path: Path
 ) -> None:

@@ -17,7 +17,7 @@ from small_clusters import Create, send
 from waiting import wait_until
 
 SERVER = "redis-8/redis-server"
-pytestmark = [pytest.mark.extended, pytest.mark.needs(SERVER)]
+pytestmark = pytest.mark.needs(SERVER)
 
 Upgrade = Callable[..., str]
 NO_MARKER = "ACL SETUSER default resetkeys ~{shoal-ctl}:lock ~?"

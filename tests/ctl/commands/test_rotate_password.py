@@ -23,8 +23,6 @@ from verbs import DEADLINE_S, read_until
 from verbs import begun as begun_verb
 from waiting import PACE_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 OLD, NEW = "old secret", "new'secret"
 QUIET = ("--quiet-for", "1", "--yes")
 

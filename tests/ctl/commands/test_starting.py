@@ -7,8 +7,6 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-import pytest
-
 
 def test_the_environment_that_made_the_cluster_may_be_gone(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Its record names an interpreter, and those of older versions do not say what the nodes ran."""
@@ -26,7 +24,6 @@ def test_the_environment_that_made_the_cluster_may_be_gone(ctl: Any, free_run: C
     assert started["notes"] == []
 
 
-@pytest.mark.extended
 def test_a_version_change_is_reported(ctl: Any, free_run: Callable[[int], int]) -> None:
     ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)))
     version = ctl.json("status")["nodes"][0]["server"]

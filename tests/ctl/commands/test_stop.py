@@ -14,9 +14,6 @@ from ctl.execute.local import processes
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
-
 ONLY_AOF = "--node-option=appendonly=yes", "--node-option=save="
 
 

@@ -20,8 +20,6 @@ from programs import program
 from small_clusters import Create, half_move, send
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
 
 

@@ -29,7 +29,6 @@ def files(certificates: Path) -> Callable[[str, str], tuple[str, ...]]:
     return options
 
 
-@pytest.mark.extended
 def test_a_tls_only_cluster(ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path) -> None:
     """It is made, grown and changed over TLS; the local record knows how, and others must say it."""
     base = free_run(3)
@@ -102,7 +101,6 @@ def test_nodes_without_a_certificate_do_not_start(ctl: Any, free_run: Callable[[
     assert "No tls-cert-file configured!" in ctl("create", *size, "--tls", status=1)
 
 
-@pytest.mark.extended
 def test_a_refused_rotation_leaves_the_trusted_authorities_alone(
     ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
 ) -> None:
@@ -115,7 +113,6 @@ def test_a_refused_rotation_leaves_the_trusted_authorities_alone(
     assert foreign not in (ctl.directory / "authorities.crt").read_text()
 
 
-@pytest.mark.extended
 def test_a_declined_rotation_rewrites_no_bundle_of_a_plan_or_the_operator(
     ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
 ) -> None:
@@ -136,7 +133,6 @@ def test_a_declined_rotation_rewrites_no_bundle_of_a_plan_or_the_operator(
     assert "lacks" in ctl(*rotate, f"--new-cacert={certificates}/ca.crt", f"--both={more}", status=2)
 
 
-@pytest.mark.extended
 def test_a_plan_from_before_a_renewal_is_refused(
     ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
 ) -> None:
@@ -160,7 +156,6 @@ def _renew(link: Path, version: Path) -> None:
     (version / "link").replace(link)
 
 
-@pytest.mark.extended
 def test_the_archiver_follows_a_link_to_renewed_certificates(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -183,7 +178,6 @@ def test_the_archiver_follows_a_link_to_renewed_certificates(
     assert "value" in ctl("call", "GET", "key")
 
 
-@pytest.mark.extended
 def test_ctl_follows_a_certificate_that_shared_its_file_with_its_key(
     ctl: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
 ) -> None:
@@ -196,7 +190,6 @@ def test_ctl_follows_a_certificate_that_shared_its_file_with_its_key(
     ctl("call", "PING")
 
 
-@pytest.mark.extended
 def test_other_tls_settings_leave_the_files_of_ctl_alone(
     ctl: Any, free_run: Callable[[int], int], certificates: Path, tls_arguments: list[str]
 ) -> None:
@@ -206,7 +199,6 @@ def test_other_tls_settings_leave_the_files_of_ctl_alone(
     ctl("call", "PING")
 
 
-@pytest.mark.extended
 def test_remote_nodes_keep_no_certificate_that_ctl_would_refuse(
     ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path
 ) -> None:
@@ -218,7 +210,6 @@ def test_remote_nodes_keep_no_certificate_that_ctl_would_refuse(
         ctl("call", "PING")
 
 
-@pytest.mark.extended
 def test_remote_nodes_keep_no_authority_that_locks_clients_out(
     ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path
 ) -> None:
@@ -247,7 +238,6 @@ def _write_server_only(authority: Any, path: Path) -> None:
     path.write_bytes(leaf.private_key_pem.bytes() + signed)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("nodes", "status"), [(1, 0), (2, 1)])
 def test_remote_nodes_keep_no_certificate_that_their_peers_would_refuse(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, nodes: int, status: int
@@ -266,7 +256,6 @@ def test_remote_nodes_keep_no_certificate_that_their_peers_would_refuse(
     assert (new if status else old).name not in ctl("call", "CONFIG", "GET", "tls-cert-file")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_local", [True, False])
 def test_a_separate_client_certificate_stays(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, is_local: bool
@@ -295,7 +284,6 @@ def test_a_separate_client_certificate_stays(
     ctl("start")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 @pytest.mark.parametrize(("is_trusted", "is_resumed"), [(True, False), (False, False), (False, True)])
 def test_remote_nodes_keep_no_certificate_that_only_ctl_trusts(

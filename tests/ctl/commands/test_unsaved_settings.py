@@ -12,8 +12,6 @@ import pytest
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @contextmanager
 def unwritable(file: Path) -> Iterator[None]:

@@ -97,7 +97,6 @@ def test_fix_finishes_a_move_that_another_tool_began(filled: Any) -> None:
     assert contents(filled) == DATA
 
 
-@pytest.mark.extended
 def test_a_backup_restores_it_with_and_without_the_setting(
     filled: Any, ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:

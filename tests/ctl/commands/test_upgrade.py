@@ -25,8 +25,6 @@ from ctl.execute.lock import KEY
 from programs import program
 from waiting import PACE_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(autouse=True)
 def _versions_are_awaited(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -42,7 +42,6 @@ def codes(ctl: Any) -> set[str]:
     return {each["code"] for each in ctl.json("check", status=None)["findings"]}
 
 
-@pytest.mark.extended
 def test_one_shard_fails_over_by_itself(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
     assert "3 voters" in ctl("create", "--nodes", "3", "--replicas", "2", "--base-port", str(port))
@@ -75,7 +74,6 @@ def test_contradictory_options(ctl: Any, arguments: str, text: str) -> None:
     assert text in ctl(*arguments.split(), status=2)
 
 
-@pytest.mark.extended
 def test_witnesses_come_and_go(ctl: Any) -> None:
     with Cluster(shards=2, joined=False, config={"cluster-node-timeout": 15_000}) as cluster:
         primary, replica, witness, other = cluster.nodes
@@ -90,7 +88,6 @@ def test_witnesses_come_and_go(ctl: Any) -> None:
         assert set(voters(ctl, *where)) == {primary.port, replica.port, other.port}
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("survivor", [0, 1])
 def test_a_lost_majority_is_overridden(ctl: Any, free_run: Callable[[int], int], survivor: int) -> None:
     port = free_run(3)
@@ -106,7 +103,6 @@ def test_a_lost_majority_is_overridden(ctl: Any, free_run: Callable[[int], int],
     )
 
 
-@pytest.mark.extended
 def test_a_rollback_makes_a_voter_a_primary_again(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -127,7 +123,6 @@ def test_a_rollback_makes_a_voter_a_primary_again(
     assert voters(ctl) == [port, port + 1, port + 2]
 
 
-@pytest.mark.extended
 def test_redis_joins_after_a_return_to_its_rule(ctl: Any, redis_server_path: str) -> None:
     with Cluster(shards=1, witness=True, config={"cluster-node-timeout": 15_000}) as cluster:
         assert set(cluster.voters) == set(cluster.nodes)

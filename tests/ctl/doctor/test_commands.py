@@ -61,7 +61,6 @@ def test_a_sample_is_not_negative(made: Any) -> None:
     assert "--sample" in made("doctor", "--sample", "-1", status=2)
 
 
-@pytest.mark.extended
 def test_a_slot_with_all_the_data_is_named(made: Any, owner: Redis) -> None:
     keys = [f"{{bar}}large{number}" for number in range(70)]
     owner.flushall()

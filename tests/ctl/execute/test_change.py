@@ -182,12 +182,10 @@ async def killed_everywhere(three: Any, fuse: Fuse, go_on: Callable[..., Any]) -
     raise AssertionError("it never came to its end")
 
 
-@pytest.mark.extended
 async def test_a_ctl_killed_at_any_step_is_finished_by_resume(three: Any, fuse: Fuse) -> None:
     assert await killed_everywhere(three, fuse, resume) in STEPS
 
 
-@pytest.mark.extended
 async def test_a_ctl_killed_at_any_step_is_undone_by_rollback(three: Any, fuse: Fuse) -> None:
     assert await killed_everywhere(three, fuse, rollback) in STEPS
 
@@ -208,7 +206,6 @@ async def test_a_resume_that_is_killed_too_is_resumed(three: Any, fuse: Fuse) ->
     await scene.verify(scene.a)
 
 
-@pytest.mark.extended
 async def test_open_slots_suffice_to_resume_without_a_journal(three: Any, fuse: Fuse) -> None:
     """Two slots are open, one with its keys on both sides of the move."""
     for go_on in (resume, rollback):

@@ -29,8 +29,6 @@ from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture
 def full() -> Iterator[Server]:

@@ -12,8 +12,6 @@ from programs import program
 from shoal.testing import Cluster, Server
 from small_clusters import SETSLOT, send
 
-pytestmark = pytest.mark.extended
-
 LARGE = "SETRANGE a 8000000 x"
 
 

@@ -67,7 +67,6 @@ async def test_a_second_ctl_reports_the_lock_holder(three: Any) -> None:
         assert "process" in error.text
 
 
-@pytest.mark.extended
 async def test_the_lease_is_prolonged_for_as_long_as_the_work_takes(three: Any) -> None:
     async with taking(three) as lock:
         for _ in range(3):
@@ -152,7 +151,6 @@ async def test_a_key_of_the_user_under_that_name_is_left_alone(three: Any, args:
     await three.call(node, "DEL", KEY)
 
 
-@pytest.mark.extended
 async def test_the_holder_keeps_a_lock_whose_key_is_evicted(three: Any) -> None:
     node = await _keeper(three)
     async with taking(three, node_count=100) as lock:
@@ -190,7 +188,6 @@ async def test_a_lock_that_another_has_taken_is_not_taken_back(three: Any) -> No
         await three.call((await _keeper(three)), "DEL", KEY)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("removal", [("SHUTDOWN", "NOSAVE"), ("CLUSTER", "RESET")])
 def test_the_lock_is_released_after_its_node_was_removed(
     create: Create, redis_server_path: str, monkeypatch: pytest.MonkeyPatch, removal: tuple[str, str]

@@ -293,7 +293,6 @@ async def killed_everywhere(scene: Scene, executioner: type[Executioner], victim
 @pytest.mark.parametrize(
     ("victim", "step"), [("source", WITH_REPLICAS_MIGRATE), ("target", WITH_REPLICAS_CLOSE_SOURCE)]
 )
-@pytest.mark.extended
 async def test_a_replica_takes_over_in_the_midst_of_a_move(
     make_scene: MakeScene, executioner: type[Executioner], victim: str, step: int
 ) -> None:
@@ -301,7 +300,6 @@ async def test_a_replica_takes_over_in_the_midst_of_a_move(
     assert await killed(await make_scene(replicas=1), executioner, victim, step)
 
 
-@pytest.mark.extended
 async def test_a_target_comes_back_before_it_has_the_slots(
     make_scene: MakeScene, executioner: type[Executioner]
 ) -> None:

@@ -26,7 +26,6 @@ def test_a_pass_counts_only_if_no_slot_has_returned_and_the_process_is_the_same(
     assert bool(cursor.pending) != is_done
 
 
-@pytest.mark.extended
 def test_verify_sees_both_halves_of_a_slot_that_is_being_moved(ctl: Any) -> None:
     with Cluster(shards=2, replicas=0) as cluster, Node() as server:
         source, target, slot = cluster.primary_of("a"), cluster.primary_of("b"), cluster.slot_of("a")

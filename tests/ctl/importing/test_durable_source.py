@@ -14,8 +14,6 @@ from shoal.testing import Cluster
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def test_the_source_is_checked_again_after_the_question(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch

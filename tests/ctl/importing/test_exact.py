@@ -17,8 +17,6 @@ from shoal import testing
 from waiting import wait_until
 from wire import packed
 
-pytestmark = pytest.mark.extended
-
 LIBRARY = "#!lua name=gone\nredis.register_function('f', function() end)"
 
 

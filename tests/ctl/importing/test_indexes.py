@@ -16,8 +16,6 @@ from shoal.testing import Cluster
 from transcripts import RECORDINGS, parsed
 from wire import Wire
 
-pytestmark = pytest.mark.extended
-
 
 class Caller(Wire):
     def __call__(self, *args: Any) -> Any:

@@ -33,7 +33,6 @@ def code_in(target: Any) -> list[list[Any]]:
 
 
 @pytest.mark.parametrize("way", [[], ["--scan"]])
-@pytest.mark.extended
 def test_existing_functions_do_not_count_as_keys(way: list[str], start: Any, target: Any) -> None:
     source = start("valkey-9/valkey-server")
     source.function_load(CODE)
@@ -125,7 +124,6 @@ def older(shared_target: Any, tmp_path: Path, free_run: Callable[[int], int]) ->
     ctl("destroy", "--yes", "--timeout", "0.5")
 
 
-@pytest.mark.extended
 def test_a_dry_run_says_what_it_cannot_check_for_redis(start: Any, older: Any) -> None:
     source = start("shoal")
     source.function_load(CODE)

@@ -18,8 +18,6 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 CUTOVER = ("--cutover", "--replace")
 
 

@@ -23,8 +23,6 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 BACKLOG_BYTES = 16_384
 SMALL_BACKLOG = {**SYNC_AT_ONCE, "repl-backlog-size": BACKLOG_BYTES}
 

@@ -22,8 +22,6 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 FAR_MS = 4_000_000_000_000
 
 

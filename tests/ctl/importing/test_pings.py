@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
 import trio
 
 from ctl.backup.plan.selection import EVERYTHING
@@ -13,8 +12,6 @@ from ctl.execute.gather import gather
 from ctl.importing.execute.target import LiveTarget
 from ctl.snapshot import Address
 from shoal.testing import Cluster
-
-pytestmark = pytest.mark.extended
 
 
 def test_concurrent_pings_do_not_look_like_reset_statistics() -> None:

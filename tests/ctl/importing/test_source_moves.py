@@ -15,8 +15,6 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SLOT = key_slot(b"a")
 
 

@@ -21,8 +21,6 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(scope="module")
 def sides() -> Iterator[tuple[Side, Side]]:

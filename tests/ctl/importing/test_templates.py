@@ -5,12 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from shared_names import LISTS, fill_rare_lists, sharing_count
 from shoal.testing import Cluster
-
-pytestmark = pytest.mark.extended
 
 
 def test_templates_come_with_the_keys(ctl: Any, tmp_path: Path) -> None:

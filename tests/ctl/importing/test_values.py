@@ -20,8 +20,6 @@ from programs import program
 from transcripts import RECORDINGS, payloads
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 REDIS, VALKEY = "redis-8/redis-server", "valkey-9/valkey-server"
 
 

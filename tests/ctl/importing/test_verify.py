@@ -23,8 +23,6 @@ from every_type import FAR_MS, fill
 from rdb_files import alternating_databases
 from shoal.testing import Cluster, Node, Server
 
-pytestmark = pytest.mark.extended
-
 STREAM = "XADD @ 1-1 f v; XADD @ 2-1 f v; XGROUP CREATE @ g 0; XCLAIM @ g c 0 1-1 TIME 5 RETRYCOUNT 1 FORCE"
 PLANTED = {  # key: the commands on both sides, those in the cluster alone, and the kind of difference
     "missing": ("SET @ a", "DEL @", "missing"),
@@ -114,9 +112,7 @@ def planted(column: int) -> str:
     return ";".join(row[column].replace("@", key) for key, row in PLANTED.items())
 
 
-@pytest.mark.parametrize(
-    "kind", ["server", "rdb", *(pytest.param(k, marks=pytest.mark.extended) for k in ("aof", "backup"))]
-)
+@pytest.mark.parametrize("kind", ["server", "rdb", "aof", "backup"])
 def test_a_difference_in_each_type_is_found(
     ctl: Any, verify: Verify, start: Any, cluster: Cluster, tmp_path: Path, kind: str
 ) -> None:
@@ -155,9 +151,7 @@ def test_the_same_commands_give_equal_data_on_other_servers(
     assert found(verify, server.address) == {"stream": "groups"}
 
 
-@pytest.mark.parametrize(
-    "kind", ["server", *(pytest.param(k, marks=pytest.mark.extended) for k in ("rdb", "backup"))]
-)
+@pytest.mark.parametrize("kind", ["server", "rdb", "backup"])
 def test_aliases_synonyms_and_dictionaries_are_compared(
     ctl: Any, verify: Verify, source: Node, cluster: Cluster, tmp_path: Path, kind: str
 ) -> None:

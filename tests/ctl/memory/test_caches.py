@@ -14,8 +14,6 @@ from json_documents import document
 from rare_words import FILL_WITH_RARE_WORDS
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def test_compressed_strings_fit_again_only_where_they_are_compressed(ctl: Any, free_run, tmp_path) -> None:
     ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(free_run(2)))

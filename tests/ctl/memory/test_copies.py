@@ -14,8 +14,6 @@ from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SKIPPING_INDEX = ("FT.CREATE", "i", "SKIPINITIALSCAN", "SCHEMA", "t", "TEXT")
 
 

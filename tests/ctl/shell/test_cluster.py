@@ -11,9 +11,7 @@ from shoal.testing import Cluster
 PEERS = ("redis-server", "redis-8/redis-server", "valkey-9/valkey-server")
 
 
-@pytest.fixture(
-    scope="module", params=["shoal", *(pytest.param(each, marks=pytest.mark.extended) for each in PEERS)]
-)
+@pytest.fixture(scope="module", params=["shoal", *PEERS])
 def started(request):
     config = {"cluster-node-timeout": 60_000, "notify-keyspace-events": "E$"}
     with Cluster(replicas=0, server=server_program(request.param), config=config) as cluster:
@@ -141,7 +139,6 @@ def test_a_transaction_never_uses_a_leftover_copy(shell, cluster, moving, start)
     assert shell.replies(cluster.url, "MULTI; INCR a; PING; INCR {a}old; EXEC")[-1] == [2, "PONG", 2]
 
 
-@pytest.mark.extended
 def test_keys_are_counted_once_while_their_slot_moves(piped, cluster):
     session, owner = piped(cluster.url, "--timeout", "600"), cluster.primary_of("a")
     owner.call("EVAL", "for i=1,5000 do redis.call('SET', '{a}'..i, string.rep('x', 2000)) end", 1, "a")
@@ -167,7 +164,6 @@ def test_one_nodes_answer_does_not_pass_for_the_clusters(shell, cluster):
         assert (result.stdout, result.stderr.count(" only ")) == ("0\n0\n", 1)
 
 
-@pytest.mark.extended
 def test_a_pattern_gets_every_event_and_message_once(shell, piped, cluster):
     assert piped(cluster.url, "PSUBSCRIBE", "news*").read()[0] == "psubscribe"
     assert shell.replies(cluster.url, "PUBSUB NUMPAT") == [1]
@@ -210,7 +206,6 @@ def test_help(shell, cluster):
         assert text in printed
 
 
-@pytest.mark.extended
 def test_streams_cover_all_shards(piped, cluster):
     events = piped(cluster.url, "SUBSCRIBE", "__keyevent@0__:set")
     shards = piped(cluster.url, "--resp3", "SSUBSCRIBE", "a", "b", "c")

@@ -2,11 +2,7 @@
 
 import os
 
-import pytest
-
 from waiting import wait_until
-
-pytestmark = pytest.mark.extended
 
 CTRL_C, CTRL_D, UP = "\x03", "\x04", "\x1b[A"
 

@@ -33,7 +33,6 @@ def test_a_killed_primary_is_replaced_without_waiting_for_the_time_out(simulate:
     assert names[:6] == ["fault", "first PFAIL", "FAIL", "election", "first vote", "promotion"]
 
 
-@pytest.mark.extended
 def test_bus_traffic_follows_the_time_out(simulate: Any) -> None:
     """Each of 30 links carries a PING and a PONG of over 2 KB in half a timeout."""
     quick, slow = (simulate(f"--nodes 6 --node-timeout {ms}")["bus"]["idle"] for ms in (1000, 4000))
@@ -44,7 +43,6 @@ def test_bus_traffic_follows_the_time_out(simulate: Any) -> None:
 
 @pytest.mark.parametrize("fault", ["--power-off", "--pause", "--cut-off"])
 @pytest.mark.parametrize("timeout_ms", [1000, 8000])
-@pytest.mark.extended
 def test_a_silent_primary_is_replaced_after_the_time_out(simulate: Any, fault: str, timeout_ms: int) -> None:
     document = simulate(f"--nodes 6 {fault} 7001 --node-timeout {timeout_ms}")
     hit = document["shards"][1]
@@ -52,7 +50,6 @@ def test_a_silent_primary_is_replaced_after_the_time_out(simulate: Any, fault: s
     assert (0 < hit["lost_writes_ms"] <= timeout_ms + 10) is (fault == "--cut-off")
 
 
-@pytest.mark.extended
 def test_the_seed_determines_the_run(simulate: Any) -> None:
     first, again, other = (simulate(f"--nodes 12 --pause primaries:33% --seed {seed}") for seed in (1, 1, 2))
     assert first == again
@@ -60,7 +57,6 @@ def test_the_seed_determines_the_run(simulate: Any) -> None:
     assert len(first["faults"][0]["nodes"]) == 2
 
 
-@pytest.mark.extended
 def test_one_of_three_zones_may_fail(simulate: Any) -> None:
     document = simulate("--nodes 18 --zones 3")
     assert document["title"] == "power off zone a"
@@ -76,7 +72,6 @@ def test_losing_a_replica_costs_nothing(simulate: Any) -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-@pytest.mark.extended
 def test_a_random_primary_is_not_one_that_is_named(simulate: Any, seed: int) -> None:
     """Two of three leave no majority."""
     assert "no-majority" in obstacles(simulate(f"--nodes 6 --kill primaries:1,7000 --seed {seed}", status=1))
@@ -92,21 +87,18 @@ def test_a_random_primary_is_not_one_that_is_named(simulate: Any, seed: int) -> 
         ("--durable", ["too-few-replicas", None, None]),
     ],
 )
-@pytest.mark.extended
 def test_what_cannot_recover_is_named(simulate: Any, arguments: str, codes: list[str | None]) -> None:
     document = simulate(f"--nodes 6 {arguments}", status=1)
     assert (document["recovers"], document["recovered_ms"], obstacles(document)) == (False, None, codes)
     assert simulate(f"--nodes 6 {arguments} --duration 5")["recovered_ms"] >= 5000
 
 
-@pytest.mark.extended
 def test_the_last_node_in_sync_takes_over(simulate: Any) -> None:
     document = simulate("--nodes 9 --replicas 2 --durable --kill 7000,7003", status=1)
     assert obstacles(document) == ["too-few-replicas", None, None]
     assert document["shards"][0]["primary"] == "10.0.0.7:7006"
 
 
-@pytest.mark.extended
 def test_a_replica_that_may_lack_confirmed_writes_stalls_a_shard_without_a_record(simulate: Any) -> None:
     document = simulate("--nodes 9 --replicas 2 --durable --no-voters --kill 7000,7003", status=1)
     assert "have no records" in document["notes"][0]
@@ -204,6 +196,5 @@ def test_a_running_cluster_does_what_was_predicted(ctl: Any, free_run: Callable[
         ("--nodes 8 --zones 3 --voters", None),
     ],
 )
-@pytest.mark.extended
 def test_named_voters(simulate: Any, arguments: str, blocker: str | None) -> None:
     assert set(obstacles(simulate(arguments, status=int(bool(blocker))))) == {blocker}

@@ -15,8 +15,6 @@ from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.scenario import SimulationOptions, plan_scenario
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 THREE = "--durable --nodes 3 --replicas 2"
 TWO = "--durable --nodes 2 --witness"
 ALONE = f"{TWO} --write-alone"

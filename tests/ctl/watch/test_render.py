@@ -28,7 +28,6 @@ def sample(snapshot: ClusterSnapshot, **more: Any) -> Sample:
 
 @pytest.mark.parametrize(("width", "height"), [(80, 24), (130, 40), (60, 12), (40, 8)])
 @pytest.mark.parametrize("happened", [0, 3, 100])
-@pytest.mark.extended
 def test_a_page_fits(clusters: Any, width: int, height: int, happened: int) -> None:
     specs = clusters.three_shards()
     specs[1].answers = False

@@ -34,7 +34,6 @@ def test_every_member_is_pinged_within_half_the_node_timeout(cluster: InstantClu
                 assert silence_ms <= SETTINGS.node_timeout_ms // 2 + 1, (node.id, member)
 
 
-@pytest.mark.extended
 def test_one_heartbeat_round_covers_all_members_due_soon(cluster: InstantCluster) -> None:
     nodes = cluster.cluster(9, settings=SETTINGS.replace(node_timeout_ms=3_000))
     a = nodes[0]
@@ -51,7 +50,6 @@ def test_one_heartbeat_round_covers_all_members_due_soon(cluster: InstantCluster
     assert len(set(map(id, pings))) <= len(pings) / 2
 
 
-@pytest.mark.extended
 def test_a_round_of_heartbeats_has_an_end(cluster: InstantCluster) -> None:
     """The answers come at once, and clients wait for them."""
     cluster.form(30, 0, SETTINGS.replace(node_timeout_ms=3_000))
@@ -225,7 +223,6 @@ def test_a_link_that_went_dead_is_opened_again(cluster: InstantCluster) -> None:
     assert not a.sees(b).unreachable
 
 
-@pytest.mark.extended
 def test_a_heartbeat_gossips_about_a_third_of_the_members_but_at_least_three(cluster: InstantCluster) -> None:
     """Gossip sections: a third of the nodes, at least three, as far as there are that many."""
     small = cluster.cluster(3)

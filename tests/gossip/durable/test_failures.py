@@ -118,7 +118,6 @@ def primary_restarts_with_a_short_aof(*, records: bool) -> None:
     cluster.recover()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     "scenario",
     [
@@ -135,7 +134,6 @@ def test_only_a_record_prevents_the_loss(scenario: Callable[..., None]) -> None:
         scenario(records=False)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("records", [True, False])
 def test_a_lagging_replica_does_not_follow_two_dead_primaries(records: bool, restarts: bool) -> None:
@@ -152,7 +150,6 @@ def test_a_lagging_replica_does_not_follow_two_dead_primaries(records: bool, res
     cluster.recover()
 
 
-@pytest.mark.extended
 def test_a_primary_behind_a_rejecting_firewall_answers_no_stale_read() -> None:
     cluster = formed()
     cluster.client_pause_ms = 10
@@ -165,7 +162,6 @@ def test_a_primary_behind_a_rejecting_firewall_answers_no_stale_read() -> None:
     assert cluster.decisions()["earlier lease awaited"]
 
 
-@pytest.mark.extended
 def test_a_short_aof_does_not_win_against_a_replica_that_may_not_stand() -> None:
     cluster = formed(1, 1)
     cluster.configure([2], replica_no_failover=True)
@@ -179,7 +175,6 @@ def test_a_short_aof_does_not_win_against_a_replica_that_may_not_stand() -> None
     cluster.recover()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("restarted", [(1,), (1, 2), (1, 2, 3)])
 def test_replicas_that_may_not_stand_wait_for_their_primary_and_hand_back(restarted: tuple[int, ...]) -> None:
     cluster = formed(2, 2, (3, 4, 5))
@@ -197,7 +192,6 @@ def test_replicas_that_may_not_stand_wait_for_their_primary_and_hand_back(restar
     assert cluster.owner() == 1
 
 
-@pytest.mark.extended
 def test_no_replica_stands_in_while_another_one_may_stand() -> None:
     cluster = formed()
     cluster.configure([2], replica_no_failover=True)
@@ -209,7 +203,6 @@ def test_no_replica_stands_in_while_another_one_may_stand() -> None:
     assert cluster.owner() == 3
 
 
-@pytest.mark.extended
 def test_a_replica_stands_in_for_a_primary_that_returns_as_an_older_release() -> None:
     cluster = formed(1, 1)
     cluster.configure([2], replica_no_failover=True)
@@ -218,7 +211,6 @@ def test_a_replica_stands_in_for_a_primary_that_returns_as_an_older_release() ->
     cluster.recover()
 
 
-@pytest.mark.extended
 def test_a_forced_failover_is_not_handed_back() -> None:
     cluster = formed(1, 1)
     cluster.configure([2], replica_no_failover=True)
@@ -229,7 +221,6 @@ def test_a_forced_failover_is_not_handed_back() -> None:
     assert not cluster.advance_until(lambda: cluster.owner() != 2, TIMEOUT_MS)
 
 
-@pytest.mark.extended
 def test_a_replica_that_lost_unsynced_bytes_does_not_vouch_for_itself() -> None:
     cluster = formed(1, 1)
     machine = cluster.machine(2)
@@ -245,7 +236,6 @@ def test_a_replica_that_lost_unsynced_bytes_does_not_vouch_for_itself() -> None:
     cluster.recover()
 
 
-@pytest.mark.extended
 def test_a_replaced_primary_gains_nothing_by_a_greater_config_epoch() -> None:
     cluster = formed()
     cluster.partition([[1]])
@@ -256,7 +246,6 @@ def test_a_replaced_primary_gains_nothing_by_a_greater_config_epoch() -> None:
     assert cluster.owner() != 1
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("mode", [FailoverMode.FORCE, FailoverMode.TAKEOVER])
 def test_only_an_operator_elects_an_outdated_replica(mode: FailoverMode) -> None:
     cluster = formed(1, 1, may_shrink=True)
@@ -269,7 +258,6 @@ def test_only_an_operator_elects_an_outdated_replica(mode: FailoverMode) -> None
         cluster.advance(1_000)
 
 
-@pytest.mark.extended
 def test_a_late_claim_of_a_migration_loses_no_write_of_the_sources_successor() -> None:
     cluster = formed(shards=2, voters=(3, 5, 6))
 
@@ -287,7 +275,6 @@ def test_a_late_claim_of_a_migration_loses_no_write_of_the_sources_successor() -
 # stops
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(("replicas", "may_shrink"), [(2, False), (1, True)])
 def test_writes_resume_if_the_primary_dies_during_a_join(replicas: int, may_shrink: bool) -> None:
     cluster = formed(replicas, 1, may_shrink=may_shrink)
@@ -298,7 +285,6 @@ def test_writes_resume_if_the_primary_dies_during_a_join(replicas: int, may_shri
     assert cluster.writes_within(1_000)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("victim", [1, 2, 3])
 def test_writes_resume_if_a_node_dies_during_a_reshard(victim: int) -> None:
     cluster = formed(shards=2)
@@ -309,7 +295,6 @@ def test_writes_resume_if_a_node_dies_during_a_reshard(victim: int) -> None:
     cluster.recover()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("absent", [1, 2])
 def test_writes_resume_if_one_machine_stays_off_after_a_power_cut(absent: int) -> None:
     cluster = formed()
@@ -320,7 +305,6 @@ def test_writes_resume_if_one_machine_stays_off_after_a_power_cut(absent: int) -
     assert cluster.writes_within(2 * TIMEOUT_MS + 1_000)
 
 
-@pytest.mark.extended
 def test_writes_resume_if_a_zone_is_lost_after_an_earlier_failover() -> None:
     cluster = formed(shards=2, voters=(1, 3, 5))
     cluster.crash(1)
@@ -330,7 +314,6 @@ def test_writes_resume_if_a_zone_is_lost_after_an_earlier_failover() -> None:
     assert cluster.writes_within(TIMEOUT_MS + 1_000)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("only_streams", [False, True])
 def test_writes_resume_if_the_primary_reaches_the_voters_but_no_replica(only_streams: bool) -> None:
     cluster = formed(2, 2, (1, 4, 5))
@@ -338,7 +321,6 @@ def test_writes_resume_if_the_primary_reaches_the_voters_but_no_replica(only_str
     assert cluster.writes_within(TIMEOUT_MS + 1_000)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("has_successor", [True, False])
 def test_writes_go_on_without_a_full_sync_if_a_disk_stalls_at_times(
     has_successor: bool, monkeypatch: pytest.MonkeyPatch
@@ -354,7 +336,6 @@ def test_writes_go_on_without_a_full_sync_if_a_disk_stalls_at_times(
     assert in_sync(cluster) == {1, 2, 3}
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("lagging", [2, 3])
 def test_no_full_sync_follows_an_election_while_the_stream_still_arrives(lagging: int) -> None:
     cluster = formed()
@@ -369,7 +350,6 @@ def test_no_full_sync_follows_an_election_while_the_stream_still_arrives(lagging
     assert cluster.writes_within(1_000)
 
 
-@pytest.mark.extended
 def test_a_primary_with_synced_files_restarts_without_its_partner() -> None:
     cluster = formed(1, 1, may_shrink=True)
     cluster.power_off(1)
@@ -386,7 +366,6 @@ def empty_and_reset(cluster: DurableCluster, number: int, *, hard: bool = False)
     assert cluster.order(number, "reset", lambda core, now_ms: core.reset(now_ms, hard=hard))
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("way", ["soft", "hard", "met again"])
 @pytest.mark.parametrize("copies", [3, 2])
 def test_writes_resume_if_the_primary_is_reset(copies: int, way: str) -> None:
@@ -398,7 +377,6 @@ def test_writes_resume_if_the_primary_is_reset(copies: int, way: str) -> None:
     assert in_sync(cluster) == set(range(2, copies + 1))
 
 
-@pytest.mark.extended
 def test_an_outdated_replica_does_not_replace_a_reset_primary() -> None:
     cluster = formed(1, 2, (2, 3, 4), may_shrink=True)
     fall_behind(cluster, 2)
@@ -407,7 +385,6 @@ def test_an_outdated_replica_does_not_replace_a_reset_primary() -> None:
     assert cluster.core(2).election_wait[0] == "not-in-sync"
 
 
-@pytest.mark.extended
 def test_a_reset_primary_is_replaced_while_it_imports_its_first_slot() -> None:
     cluster, source = formed(1, 3, (1, 2, 5)), 1
     assert cluster.replicate(4, 3)
@@ -426,7 +403,6 @@ FAULTS: dict[str, tuple[Callable[[DurableCluster, int], None], int]] = {
 }
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("number", [1, 2])
 @pytest.mark.parametrize("copies", [3, 2])
@@ -440,7 +416,6 @@ def test_one_fault_stops_writes_only_briefly(copies: int, number: int, fault: st
         assert cluster.writes_within(300)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("copies", [3, 2])
 def test_a_primary_with_a_slow_disk_hands_over(copies: int) -> None:
     cluster = formed(copies - 1, 3 - copies, may_shrink=copies == 2)
@@ -452,7 +427,6 @@ def test_a_primary_with_a_slow_disk_hands_over(copies: int) -> None:
 # other releases
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_records_follow_a_rolling_upgrade_and_its_rollback(replicas: int) -> None:
     cluster = formed(replicas, 2 - replicas, records=False)
@@ -489,7 +463,6 @@ def learns_record_before_claim(cluster: DurableCluster, primary: int, replica: i
     return old.state.me.is_primary
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_claim_lost", [False, True])
 def test_a_paused_primary_refuses_no_client_while_it_awaits_the_winners_claim(is_claim_lost: bool) -> None:
     cluster = formed()
@@ -511,7 +484,6 @@ def test_a_paused_primary_refuses_no_client_while_it_awaits_the_winners_claim(is
     cluster.recover()
 
 
-@pytest.mark.extended
 def test_a_forgotten_node_brings_back_no_record_from_before_redis_rule() -> None:
     cluster = formed(2, 1, voters=(1, 2, 4))
     for _ in range(4):  # its record gets a high version
@@ -535,7 +507,6 @@ def test_a_forgotten_node_brings_back_no_record_from_before_redis_rule() -> None
     assert cluster.writes_within(500)
 
 
-@pytest.mark.extended
 def test_a_forgotten_voter_brings_back_no_record_after_two_returns_to_redis_rule() -> None:
     cluster = formed(2, 2, voters=(1, 3, 4))
     cluster.configure(range(1, 6), forget_ttl_ms=TIMEOUT_MS)

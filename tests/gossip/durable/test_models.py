@@ -8,8 +8,6 @@ import pytest
 
 from spin import violation
 
-pytestmark = pytest.mark.extended
-
 
 def check(case: str, directory: Path) -> str:
     model, *switches = case.split()

@@ -51,7 +51,6 @@ def cut_all_power(cluster: DurableCluster) -> None:
         cluster.power_off(number)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("state", MoveState)
 @pytest.mark.parametrize("fault", [kill_source_and_isolate_target, kill_target, cut_all_power])
 def test_the_sources_record_decides(fault: Callable[[DurableCluster], None], state: MoveState) -> None:
@@ -63,7 +62,6 @@ def test_the_sources_record_decides(fault: Callable[[DurableCluster], None], sta
     assert cluster.owner(SLOT) in (SOURCES if state is MoveState.EXPECTED else TARGETS)
 
 
-@pytest.mark.extended
 def test_a_successor_that_never_heard_the_claim_does_not_serve_the_slot() -> None:
     cluster = formed()
     cluster.cut(3, TARGETS)
@@ -77,7 +75,6 @@ def test_a_successor_that_never_heard_the_claim_does_not_serve_the_slot() -> Non
     assert cluster.owner(SLOT) in TARGETS
 
 
-@pytest.mark.extended
 def test_a_given_slot_stays_closed_until_a_lost_target_is_forgotten() -> None:
     cluster = formed()
     voters = [cluster.name_of(number) for number in (1, 3, VOTER)]
@@ -95,7 +92,6 @@ def test_a_given_slot_stays_closed_until_a_lost_target_is_forgotten() -> None:
     assert cluster.lives[1].host.count_keys_in_slot(SLOT)
 
 
-@pytest.mark.extended
 def test_a_slot_that_comes_back_key_by_key_is_closed_until_the_bar_is_lifted() -> None:
     cluster = formed()
     move_until(cluster, MoveState.TAKEN)
@@ -121,7 +117,6 @@ def test_a_record_with_invalid_slots_is_refused(rest: str) -> None:
         ShardRecord.parse(f"{RECORD}{rest}")
 
 
-@pytest.mark.extended
 def test_two_shards_that_grant_each_other_a_slot_do_not_wait_for_each_other() -> None:
     cluster = formed()
     Handover(cluster, SLOT, 1, 2, lambda: None)

@@ -11,36 +11,30 @@ from gossip.testing.durable.chaos import Theme, play
 from gossip.testing.durable.ledger import Ledger
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(2 * len(Theme)))
 def test_nothing_is_lost_and_no_shard_is_stuck(seed: int) -> None:
     assert play(seed).ledger.written_ms
 
 
-@pytest.mark.extended
 def test_a_voter_saves_the_promises_that_it_collects_from_others() -> None:
     assert play(305523).ledger.written_ms
 
 
-@pytest.mark.extended
 def test_a_node_that_hangs_and_then_loses_power_is_not_suspected_for_good() -> None:
     assert play(505734).ledger.written_ms
 
 
-@pytest.mark.extended
 def test_a_seed_has_a_replica_stand_in_and_hand_back() -> None:
     decisions = play(400033).decisions()
     assert decisions["stand-in elected"]
     assert decisions["shard taken back"]
 
 
-@pytest.mark.extended
 def test_a_seed_finds_a_loss_without_records() -> None:
     with pytest.raises(InvariantError, match="confirmed writes"):
         play(7, Theme.RESTARTS, records=False)
 
 
-@pytest.mark.extended
 def test_a_lost_disk_during_a_change_of_voters_needs_no_force() -> None:
     counts = voter_chaos.play(312, records=True).counts
     assert (counts["lost disks"], counts["forced failovers after a lost disk"]) == (1, 0)

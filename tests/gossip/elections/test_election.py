@@ -135,7 +135,6 @@ def test_no_vote_while_the_primary_is_well_unless_forced(
     assert ask(cluster, replica_of_a, b, 11, force=True)
 
 
-@pytest.mark.extended
 def test_no_second_replica_of_a_primary_gets_a_vote_for_twice_the_timeout(cluster: InstantCluster) -> None:
     """No vote for a replica of the same primary before NODE_TIMEOUT * 2 has elapsed."""
     nodes = cluster.cluster(3, 2, SETTINGS.replace(node_timeout_ms=15_000, replica_no_failover=True))
@@ -301,7 +300,6 @@ def test_a_sibling_that_does_not_answer_is_not_waited_for_long(cluster: InstantC
     assert cluster.until(lambda: first.me.is_primary, 3_000) <= 200 + RANK_DELAY_MS + 10
 
 
-@pytest.mark.extended
 def test_a_replica_that_never_synced_is_not_a_candidate(cluster: InstantCluster) -> None:
     a, _, _, replica = cluster.cluster(3, 1)[:4]
     replica.host.age_ms = None
@@ -315,7 +313,6 @@ def test_a_replica_that_never_synced_is_not_a_candidate(cluster: InstantCluster)
 @pytest.mark.parametrize(
     ("age_ms", "factor", "stands"), [(21_000, 10, True), (21_001, 10, False), (10**9, 0, True)]
 )
-@pytest.mark.extended
 def test_a_replica_with_stale_data_is_not_a_candidate(
     cluster: InstantCluster, age_ms: int, factor: int, stands: bool
 ) -> None:
@@ -354,7 +351,6 @@ def test_no_failover_means_no_candidate(cluster: InstantCluster) -> None:
 
 @pytest.mark.parametrize("wanted", [0, 1], ids=["ordinary", "durable"])
 @pytest.mark.parametrize("mode", [FailoverMode.FORCE, FailoverMode.TAKEOVER])
-@pytest.mark.extended
 def test_a_replica_that_knows_it_lacks_writes_is_not_a_candidate(
     cluster: InstantCluster, wanted: int, mode: FailoverMode
 ) -> None:
@@ -370,7 +366,6 @@ def test_a_replica_that_knows_it_lacks_writes_is_not_a_candidate(
     cluster.until(lambda: replica.me.is_primary, 3_000)
 
 
-@pytest.mark.extended
 def test_a_sibling_with_all_writes_takes_over_instead(cluster: InstantCluster) -> None:
     """Where writes are confirmed too: what it says of itself still holds, and lets the other stand."""
     settings = SETTINGS.replace(allow_replica_migration=False, must_acknowledge=1)
@@ -383,7 +378,6 @@ def test_a_sibling_with_all_writes_takes_over_instead(cluster: InstantCluster) -
     assert stuck.sent(AuthRequest) == []
 
 
-@pytest.mark.extended
 def test_a_minority_elects_nobody_and_the_attempt_is_repeated(cluster: InstantCluster) -> None:
     """Votes are waited for for max(2 * timeout, 2 s); the next try follows after twice that."""
     nodes = cluster.cluster(5, 1)
@@ -436,7 +430,6 @@ def test_one_voter_counts_once_and_only_with_slots(cluster: InstantCluster) -> N
     assert replica.me.is_replica
 
 
-@pytest.mark.extended
 def test_primaries_that_fail_together_are_replaced_one_after_the_other(cluster: InstantCluster) -> None:
     """Their replicas take turns, so that each election has an epoch of its own."""
     nodes = cluster.cluster(7, 1)

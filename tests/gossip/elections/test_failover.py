@@ -116,7 +116,6 @@ def test_the_replica_takes_over_when_it_has_processed_everything(cluster: Instan
     assert replica.sent(AuthRequest)[0].header.message_flags & MessageFlag.FORCE_ACK
 
 
-@pytest.mark.extended
 def test_without_a_match_both_give_up_after_five_seconds(cluster: InstantCluster) -> None:
     a, _, _, replica = cluster.cluster(3, 1)[:4]
     replica.host.processed = 90

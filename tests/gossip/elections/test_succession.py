@@ -59,7 +59,6 @@ def assert_survives(cluster: Cluster, write: tuple[int, int]) -> None:
 
 @pytest.mark.parametrize("seed", slow_after(6, SEEDS))
 @pytest.mark.parametrize(("replicas", "confirmed_by"), [(1, 0), (1, 1), (2, 1), (2, 2)])
-@pytest.mark.extended
 def test_no_write_is_lost_to_a_copy(seed: int, replicas: int, confirmed_by: int) -> None:
     """The copy starts before or after the death, some nodes hear of it late, and the replica is slow."""
     cluster, rng = formed(seed, replicas, confirmed_by), Random(seed)
@@ -81,7 +80,6 @@ def test_no_write_is_lost_to_a_copy(seed: int, replicas: int, confirmed_by: int)
 
 
 @pytest.mark.parametrize("seed", slow_after(6, SEEDS))
-@pytest.mark.extended
 def test_no_confirmed_write_is_lost_to_a_restart_from_old_files(seed: int) -> None:
     cluster, rng = formed(seed, confirmed_by=1), Random(seed)
     write = replicated(cluster)
@@ -94,7 +92,6 @@ def test_no_confirmed_write_is_lost_to_a_restart_from_old_files(seed: int) -> No
     assert unsettled(cluster.cores()) is None
 
 
-@pytest.mark.extended
 def test_confirmed_writes_do_not_go_stale() -> None:
     cluster = formed(1, confirmed_by=1)
     write = replicated(cluster)
@@ -106,7 +103,6 @@ def test_confirmed_writes_do_not_go_stale() -> None:
     assert_survives(cluster, write)
 
 
-@pytest.mark.extended
 def test_a_copy_made_before_its_original_was_elected_overwrites_nothing() -> None:
     """It starts as a replica, and its peers remind it of the claim."""
     cluster = formed(1, confirmed_by=1)
@@ -130,7 +126,6 @@ def test_a_moved_primary_does_not_serve_while_its_replica_may_yet_take_over() ->
     assert serving(cluster) == [life(cluster, REPLICA)]
 
 
-@pytest.mark.extended
 def test_a_moved_primary_that_has_served_keeps_its_writes() -> None:
     cluster = formed(1)
     cluster.pause(REPLICA)
@@ -170,7 +165,6 @@ def test_a_replica_that_cannot_be_elected_without_its_sibling_follows_the_moved_
 
 
 @pytest.mark.parametrize("seed", slow_after(6, SEEDS))
-@pytest.mark.extended
 def test_the_original_comes_back_after_its_copy_was_accepted(seed: int) -> None:
     """Some nodes learn the copy's address from gossip, before they accept its link."""
     cluster, rng = formed(seed, confirmed_by=1), Random(seed)
@@ -199,7 +193,6 @@ def test_a_replica_does_not_doubt_the_process_that_its_data_comes_from(cluster: 
 
 
 @pytest.mark.parametrize(("replicas", "confirmed_by"), [(3, 1), (4, 2)])
-@pytest.mark.extended
 def test_a_candidate_collects_the_positions_of_several_siblings(replicas: int, confirmed_by: int) -> None:
     cluster = formed(0, replicas, confirmed_by)
     cluster.crash(PRIMARY)

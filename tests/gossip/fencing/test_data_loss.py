@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from gossip.admin import FailoverMode
 from gossip.health import DownReason
 from gossip.messages import Fail
@@ -34,7 +32,6 @@ def test_an_emptied_primary_does_not_serve_before_its_replica_answers(cluster: I
     assert again.logged("No replica has more data than this master")
 
 
-@pytest.mark.extended
 def test_every_replica_has_to_answer(cluster: InstantCluster) -> None:
     """One may have had nothing, and the other all."""
     a, *_ = cluster.cluster(3, replicas=2)
@@ -59,7 +56,6 @@ def test_a_replica_that_takes_over_ends_the_wait(cluster: InstantCluster) -> Non
     assert replica.core.ok
 
 
-@pytest.mark.extended
 def test_the_wait_is_bounded(cluster: InstantCluster) -> None:
     """Five seconds, or two node timeouts if these are longer."""
     for node_timeout_ms, limit_ms in ((1_000, 5_000), (4_000, 8_000)):

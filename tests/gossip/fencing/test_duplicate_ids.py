@@ -49,7 +49,6 @@ def run_undisturbed(cluster: InstantCluster, originals: list[Resident], ms: int)
 
 @pytest.mark.parametrize("epochs_ahead", [0, 10])
 @pytest.mark.parametrize("copied", [[0], [3], [0, 1, 2, 3, 4, 5]], ids=["primary", "replica", "all"])
-@pytest.mark.extended
 def test_copies_change_nothing_for_the_originals(
     cluster: InstantCluster, copied: list[int], epochs_ahead: int
 ) -> None:
@@ -77,7 +76,6 @@ def test_both_sides_report_a_copy(cluster: InstantCluster) -> None:
     )
 
 
-@pytest.mark.extended
 def test_a_copy_falls_silent_and_never_replaces_its_original(cluster: InstantCluster) -> None:
     original, other, _, replica, *_ = cluster.cluster(3, 1)
     twin = copy(cluster, original)
@@ -141,7 +139,6 @@ def test_a_copy_that_some_hear_of_too_late_feeds_no_replica(cluster: InstantClus
     assert not any(ping.header.state_ok and not ping.header.replica_of for ping in twin.sent(Ping))
 
 
-@pytest.mark.extended
 def test_copies_may_run_before_the_originals_start(cluster: InstantCluster) -> None:
     """Files of a stopped cluster were copied, and the copies started first."""
     stopped = cluster.cluster(3, 1)
@@ -172,7 +169,6 @@ def test_an_original_that_starts_late_is_accepted_again(cluster: InstantCluster)
     assert twin.core.copies.is_copy
 
 
-@pytest.mark.extended
 def test_an_original_that_restarts_is_accepted_again(cluster: InstantCluster) -> None:
     """Its copy had not given up yet when it died."""
     original, *others = cluster.cluster(3, 1)
@@ -186,7 +182,6 @@ def test_an_original_that_restarts_is_accepted_again(cluster: InstantCluster) ->
     assert twin.core.copies.is_copy
 
 
-@pytest.mark.extended
 def test_an_old_address_is_not_reserved_forever(cluster: InstantCluster) -> None:
     """What comes back long after the node has moved are its old files."""
     stopped = cluster.cluster(3, 1)
@@ -212,7 +207,6 @@ def test_a_node_that_comes_back_elsewhere_is_known_at_once(cluster: InstantClust
     assert all(knows(node, moved) for node in others)
 
 
-@pytest.mark.extended
 def test_a_node_may_live_at_both_addresses_for_a_moment(cluster: InstantCluster) -> None:
     *others, original = cluster.cluster(3, 1)
     moved = copy(cluster, original)

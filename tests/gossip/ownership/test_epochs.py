@@ -36,7 +36,6 @@ def test_of_two_primaries_with_one_epoch_the_smaller_id_moves(cluster: InstantCl
     assert small.logged(f"configEpoch collision with node {'2' * 40} (). configEpoch set to 1")
 
 
-@pytest.mark.extended
 def test_collisions_end_with_distinct_epochs(cluster: InstantCluster) -> None:
     nodes = [cluster.add() for _ in range(7)]
     cluster.join(*nodes)

@@ -14,8 +14,6 @@ from gossip.testing.checkers import InvariantError
 from gossip.testing.sentinel_chaos import play, replace_primary
 from seeded import slow_after
 
-pytestmark = pytest.mark.extended
-
 FIRST_SEED, END_SEED = map(int, os.environ.get("SHOAL_SENTINEL_SEEDS", "0:200").split(":"))
 _PORTION = 25
 

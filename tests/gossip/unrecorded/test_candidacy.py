@@ -46,7 +46,6 @@ def with_unheard_winner(shards: int, *, planned: bool) -> tuple[Cluster, int, in
 
 @pytest.mark.parametrize("shards", [1, 3])
 @pytest.mark.parametrize("planned", [False, True])
-@pytest.mark.extended
 def test_nothing_is_confirmed_until_the_winner_returns(shards: int, planned: bool) -> None:
     cluster, winner, sibling = with_unheard_winner(shards, planned=planned)
     assert not confirms(cluster, 1)
@@ -60,7 +59,6 @@ def test_nothing_is_confirmed_until_the_winner_returns(shards: int, planned: boo
 
 
 @pytest.mark.parametrize("planned", [False, True])
-@pytest.mark.extended
 def test_forgetting_the_winner_ends_the_wait(planned: bool) -> None:
     cluster, winner, sibling = with_unheard_winner(3, planned=planned)
     for number in (1, sibling):
@@ -69,7 +67,6 @@ def test_forgetting_the_winner_ends_the_wait(planned: bool) -> None:
 
 
 @pytest.mark.parametrize("planned", [False, True])
-@pytest.mark.extended
 def test_a_later_election_ends_the_wait(planned: bool) -> None:
     cluster, _, sibling = with_unheard_winner(3, planned=planned)
     cluster.try_failover(sibling, FailoverMode.NORMAL)
@@ -79,7 +76,6 @@ def test_a_later_election_ends_the_wait(planned: bool) -> None:
 
 
 @pytest.mark.parametrize("is_forgotten", [False, True])
-@pytest.mark.extended
 def test_a_replica_that_the_winner_did_not_know_confirms_nothing(is_forgotten: bool) -> None:
     cluster, winner, _ = with_unheard_winner(3, planned=False)
     cluster.act(9, lambda core, now_ms: core.replicate(cluster.name_of(1), now_ms))
@@ -95,7 +91,6 @@ def test_a_former_primary_confirms_nothing_that_an_unheard_winner_discards() -> 
     play(1862)
 
 
-@pytest.mark.extended
 def test_a_manual_failover_that_times_out_fails_no_write() -> None:
     cluster, [replica, _] = formed(3)
     cluster.silence(replica, [2, 3])

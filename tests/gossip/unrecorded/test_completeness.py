@@ -60,7 +60,6 @@ def test_a_history_belongs_to_the_primary_term_in_which_it_was_received() -> Non
 
 @pytest.mark.parametrize("seed", [0, 9, 12])
 @pytest.mark.parametrize(("node_count", "replicas"), [(6, 1), (9, 2)])
-@pytest.mark.extended
 def test_random_faults_lose_no_confirmed_write(node_count: int, replicas: int, seed: int) -> None:
     play(seed, node_count, replicas, chaos_ms=20_000, confirmed_by=1)
 

@@ -16,8 +16,6 @@ from waiting import wait_until
 
 from .conftest import Connection
 
-pytestmark = pytest.mark.extended
-
 SLOT = key_slot(b"c")
 
 

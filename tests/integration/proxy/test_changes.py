@@ -12,8 +12,6 @@ import pytest
 from gossip.slots import key_slot
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SLOT = key_slot(b"c")
 
 

@@ -12,8 +12,6 @@ from shoal import testing
 from shoal.testing.forks import HASH_SEEDS
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 NAMES = sorted(b"{c}%d" % number for number in range(5000))
 PAIRS = [arg for name in NAMES for arg in (name, 1)]
 WRITES = (("MSET", *PAIRS), ("HSET", "h", *PAIRS), ("SADD", "s", *NAMES), ("ZADD", "z", *PAIRS[::-1]))

@@ -6,8 +6,6 @@ import pytest
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 PREPARE = ("HIMPORT", "PREPARE", "s", "f", "12:g")
 
 

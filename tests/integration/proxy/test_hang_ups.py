@@ -11,8 +11,6 @@ import pytest
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 WRITES = {
     "plain": lambda key: [("SET", key, 1)],
     "transaction": lambda key: [("MULTI",), ("SET", key, 1), ("EXEC",)],

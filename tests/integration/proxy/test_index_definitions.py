@@ -12,8 +12,6 @@ from programs import program
 from shoal.testing import Cluster, Error
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 CREATE = ("FT.CREATE", "i", "PREFIX", 1, "{", "SCHEMA", "t", "TEXT")
 KEYS = [b"{a}", b"{b}", b"{c}"]
 MODULE_MESSAGES = 9

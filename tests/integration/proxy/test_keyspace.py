@@ -43,7 +43,6 @@ def move_atomically(cluster, source, target):
 
 
 @pytest.mark.parametrize("move", [move_atomically, move_by_key])
-@pytest.mark.extended
 def test_each_key_counts_once_while_its_slot_moves(cluster, move):
     client = filled(cluster, 0)
     with ThreadPoolExecutor() as pool:
@@ -77,7 +76,6 @@ def test_a_user_needs_only_the_command_itself(cluster):
     assert "is internal" in cluster.admins[0].ask("_COVERAGE", "DIGESTS", SLOT)
 
 
-@pytest.mark.extended
 def test_no_shard_is_left_out(start_cluster):
     cluster = start_cluster(
         "--cluster-proxy-timeout",

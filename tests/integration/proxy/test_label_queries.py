@@ -13,8 +13,6 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SLOT = key_slot(b"c")
 KEYS = sorted(b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(4))
 QUERIES = (

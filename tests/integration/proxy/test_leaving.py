@@ -10,8 +10,6 @@ from waiting import wait_until
 
 from .conftest import PATIENCE
 
-pytestmark = pytest.mark.extended
-
 LEAVING = pytest.mark.parametrize("order", [("CLUSTER", "RESET"), ("SHUTDOWN", "NOSAVE")], ids=" ".join)
 
 

@@ -11,8 +11,6 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 def test_every_node_applies_the_clients_own_permissions(start_cluster):
     cluster = start_cluster()

@@ -84,7 +84,6 @@ def test_pipelined_subscriptions_share_their_requests_to_other_nodes(cluster):
     assert int(cluster.admins[2].info("stats")["total_commands_processed"]) < before + 100
 
 
-@pytest.mark.extended
 def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluster):
     cluster = start_cluster("--notify-keyspace-events", "E$")
     subscribers = [
@@ -118,7 +117,6 @@ def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluste
         subscribers[0].receive()
 
 
-@pytest.mark.extended
 def test_subscriptions_follow_a_failover_to_another_server_and_back(free_port):
     port, config = free_port(), {"notify-keyspace-events": "El", "cluster-node-timeout": 15_000}
     with (
@@ -179,7 +177,6 @@ def test_an_invalidation_follows_the_blocking_read_that_it_concerns(cluster, at)
         assert client.next() == [b"invalidate", [b"c"]]
 
 
-@pytest.mark.extended
 def test_a_push_follows_a_held_write_but_not_the_blocking_command_after_it(start_cluster):
     cluster = start_cluster()
     client = cluster.connect(1, ("HELLO", 3), ("SUBSCRIBE", "news"))

@@ -6,8 +6,6 @@ import pytest
 
 from gossip.slots import key_slot
 
-pytestmark = pytest.mark.extended
-
 KEYS = [b"a", b"b", b"c"]
 
 

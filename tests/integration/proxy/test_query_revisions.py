@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import msgpack
-import pytest
-
-pytestmark = pytest.mark.extended
 
 TAG = r'@g:{"c:\tmp"}'
 VECTOR = ("VSIM", "@v", "$v", "PARAMS", 2, "v", "a")

@@ -9,8 +9,6 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 CHANNEL = b"__redis__:invalidate"
 KEYS = [b"a", b"b", b"c"]
 NO_TARGET = "-ERR The client ID you want redirect to does not exist"

@@ -8,8 +8,6 @@ from gossip.slots import key_slot
 from shoal import testing
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 RENAMED = (
     *("ASKING", "CLUSTERSCAN", "DBSIZE", "DEL", "EXEC", "FT.SEARCH", "HELLO", "MULTI", "PSUBSCRIBE"),
     *("SELECT", "SSUBSCRIBE", "UNWATCH"),

@@ -44,7 +44,6 @@ def test_replies_come_in_the_order_of_the_requests(cluster, at):
     assert cluster.connect(at).pipeline(*requests) == expected
 
 
-@pytest.mark.extended
 def test_a_long_value_arrives_whole(cluster, at):
     value, client = bytes(range(256)) * 40_000, cluster.connect(at)
     assert client.pipeline(("SET", "c", value), ("GET", "c"), ("STRLEN", "c")) == [b"OK", value, len(value)]
@@ -76,7 +75,6 @@ def test_suppressed_replies_stay_suppressed(cluster, at):
     assert [client.next() for _ in range(3)] == [2, b"OK", b"3"]
 
 
-@pytest.mark.extended
 def test_a_client_that_ends_its_input_gets_its_replies(cluster, at):
     """Often, because with worker threads the end of the input races with the replies of other nodes."""
     for _ in range(300):
@@ -151,7 +149,6 @@ def test_an_error_says_if_a_part_of_a_split_write_has_run(cluster):
     assert reply == "-NOREPLICAS Not enough good replicas to write. (but some of the keys were changed)"
 
 
-@pytest.mark.extended
 def test_split_requests_wait_for_a_client_that_reads_late(cluster):
     value = bytes(100_000)
     client = cluster.connect(3, ("MSET", "a", value, "b", value))
@@ -315,7 +312,6 @@ def test_an_unsharded_database_allows_any_keys_together(cluster, at):
     assert client.pipeline(("KEYS", "*"), ("SCAN", 0), ("FLUSHDB",)) == [[b"b"], [b"0", [b"b"]], b"OK"]
 
 
-@pytest.mark.extended
 def test_a_stopped_shard_delays_only_its_own_requests(start_cluster):
     """Its client's input is no longer read, so the memory stays bounded."""
     cluster = start_cluster("--cluster-node-timeout", "600000")

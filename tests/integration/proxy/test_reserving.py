@@ -14,8 +14,6 @@ from waiting import wait_until
 from .conftest import running
 from .test_transactions import ABORTED, INCREMENTS, KEYS, ON, calls, in_order, transaction
 
-pytestmark = pytest.mark.extended
-
 SETTLING = [("MGET", *KEYS)] * 20
 """Then a client is no longer new, so the conflicts of others do not make it ask in order."""
 

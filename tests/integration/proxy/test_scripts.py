@@ -13,8 +13,6 @@ from waiting import wait_until
 
 from .conftest import CONFIG, PATIENCE
 
-pytestmark = pytest.mark.extended
-
 NUMBERS = count()
 CALL = "return redis.call(unpack(ARGV))"
 LIBRARY = """#!lua name=lib

@@ -12,8 +12,6 @@ import pytest
 from gossip.slots import key_slot
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 SLOT = key_slot(b"c")
 KEYS = sorted(b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(4))
 SEARCH = ("FT.SEARCH", "i", "word", "NOCONTENT", "TIMEOUT", 0, "LIMIT", 0, 100)

@@ -14,8 +14,6 @@ from redis.commands.search.query import Query
 from gossip.slots import key_slot
 from node.search.query.options import SCORERS
 
-pytestmark = pytest.mark.extended
-
 SCHEMA = "SCHEMA t TEXT u TEXT WEIGHT 0.3 n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 WORDS = ("run", "runs", "running", "red", "read", "wine", "green", "ruby")
 TEXTS = (

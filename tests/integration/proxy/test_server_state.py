@@ -11,8 +11,6 @@ from waiting import wait_until
 
 from .conftest import PATIENCE, running
 
-pytestmark = pytest.mark.extended
-
 EVENTS = "notify-keyspace-events"
 
 

@@ -12,8 +12,6 @@ from shoal.testing import Cluster, Error
 from waiting import wait_until
 from wire import REPLY_DEADLINE_S
 
-pytestmark = pytest.mark.extended
-
 ENOUGH = 40  # connections to reach every node
 
 

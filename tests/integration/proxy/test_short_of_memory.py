@@ -10,8 +10,6 @@ from address_space import room_of
 from gossip.slots import key_slot
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 MB = 1 << 20
 VALUE = b"x" * 10_000
 KEYS = [b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(25)]

@@ -11,8 +11,6 @@ from waiting import wait_until
 from .test_keyspace import SLOT, migrate, open_slot
 from .test_transactions import KEYS, ON, calls, in_order, make_spare, transaction
 
-pytestmark = pytest.mark.extended
-
 
 def wait_for_blocked(admin, count):
     wait_until(lambda: admin.info("clients")["blocked_clients"] == str(count))

@@ -11,8 +11,6 @@ from gossip.slots import key_slot
 from node.commands import load_all
 from node.registry.spec import DECLARED, Route
 
-pytestmark = pytest.mark.extended
-
 load_all()
 KEYLESS = {spec.name.decode(): spec for spec in DECLARED if spec.handler and not spec.derived.has_keys}
 SHA = sha1(b"return 1").hexdigest()

@@ -75,7 +75,6 @@ def test_the_default_pipeline_of_redis_py_works(cluster, at):
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-@pytest.mark.extended
 def test_the_replies_are_those_of_one_server(cluster, start_single, at, protocol):
     requests = transaction(
         "PING", "MSET a 1 b 2 c 3 d 4 a 5", "INCR c", "LPOP a", "MGET d none c b a", "MSET a 1 b", "ECHO x",
@@ -233,7 +232,6 @@ def test_commands_on_the_whole_keyspace_see_no_half(cluster):
     assert [writer.result() for writer in writers] == [None] * 3
 
 
-@pytest.mark.extended
 def test_commands_on_the_whole_keyspace_see_no_half_while_a_slot_is_open(start_cluster):
     cluster = start_cluster(*ON)
     cluster.admins[2].ask("CLUSTER", "SETSLOT", 5, "IMPORTING", cluster.ids[0])
@@ -241,7 +239,6 @@ def test_commands_on_the_whole_keyspace_see_no_half_while_a_slot_is_open(start_c
     test_commands_on_the_whole_keyspace_see_no_half(cluster)
 
 
-@pytest.mark.extended
 def test_commands_on_the_whole_keyspace_see_no_half_while_a_primary_imports_its_first_slot(start_cluster):
     cluster, slot = start_cluster(*ON), key_slot(b"c")
     make_spare(cluster)
@@ -250,7 +247,6 @@ def test_commands_on_the_whole_keyspace_see_no_half_while_a_primary_imports_its_
     test_commands_on_the_whole_keyspace_see_no_half(cluster)
 
 
-@pytest.mark.extended
 def test_a_shard_may_take_longer_for_keys_than_the_fences_last(start_cluster):
     cluster = start_cluster(*ON)
     client, owner, pattern = cluster.connect(0, ("DBSIZE",)), cluster.admins[2], "*" + "a" * 40 + "b"
@@ -291,7 +287,6 @@ def test_a_client_that_is_killed_leaves_all_or_nothing(cluster):
         assert len(set(killer.ask("MGET", *KEYS))) == 1
 
 
-@pytest.mark.extended
 def test_a_watched_key_does_not_expire_while_it_is_reserved(cluster):
     """It takes real time, since DEBUG CLOCK-OFFSET would wait for the reservation."""
     key = KEYS[in_order(cluster)[0]]
@@ -304,7 +299,6 @@ def test_a_watched_key_does_not_expire_while_it_is_reserved(cluster):
     assert client.ask("EXISTS", key) == 0
 
 
-@pytest.mark.extended
 def test_a_key_that_expires_while_it_is_reserved_gets_no_ask(start_cluster):
     """Else one client could renew a lock here, and another take it at the target."""
     cluster = start_cluster(*ON)
@@ -370,7 +364,6 @@ def test_only_a_key_that_a_reserved_transaction_may_create_gets_no_ask(start_clu
     assert client.next() == [1, 1]
 
 
-@pytest.mark.extended
 def test_no_read_deletes_a_key_that_a_read_only_transaction_has_watched(cluster):
     first, _, last = in_order(cluster)
     key, reader, admin = KEYS[first], cluster.direct(first), cluster.admins[first]

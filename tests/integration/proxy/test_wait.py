@@ -10,8 +10,6 @@ import redis
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 WRITES = [
     ["SET c 1"],
     ["MSET b 1 c 1"],

@@ -6,12 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from shoal.testing import Cluster, Node
 from wire import Wire
-
-pytestmark = pytest.mark.extended
 
 ADD = ("XADD", "s", "IDMP", "producer", "first", "*", "a", 1)
 CONFIG = {"cluster-node-timeout": 15_000}

@@ -8,8 +8,6 @@ from typing import Any
 import pytest
 import redis
 
-pytestmark = pytest.mark.extended
-
 KINDS = ["shoal→shoal", "redis→shoal", "shoal→redis"]
 
 

@@ -13,8 +13,6 @@ import redis
 
 from waiting import freeze, wait_until
 
-pytestmark = pytest.mark.extended
-
 ON = ("--min-replicas-to-acknowledge", "1", "--min-replicas-acknowledge-timeout", "60000")
 
 

@@ -17,8 +17,6 @@ from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 CONFIG = {
     "min-replicas-to-acknowledge": 1,
     "min-replicas-acknowledge-timeout": 60_000,

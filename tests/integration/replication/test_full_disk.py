@@ -10,8 +10,6 @@ from typing import Any
 import pytest
 import redis
 
-pytestmark = pytest.mark.extended
-
 KINDS = ["shoal→shoal", pytest.param("shoal→redis", marks=pytest.mark.slow)]
 REASON = "Replica was unable to write command to disk"
 

@@ -13,8 +13,6 @@ from gossip.messages import MessageType
 from shoal.testing import Cluster, Node, Server
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.extended
-
 DURABLE = {"min-replicas-to-acknowledge": 1, "min-replicas-acknowledge-timeout": 60_000}
 
 

@@ -9,8 +9,6 @@ from typing import Any
 
 import pytest
 
-pytestmark = pytest.mark.extended
-
 KINDS = ["shoal→shoal", "redis→shoal", "shoal→redis"]
 
 

@@ -9,8 +9,6 @@ import pytest
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 # {a} is slot 15495, of the third primary
 FILL = [arg for n in range(300) for arg in (f"{{a}}{n}", "x")]
 

@@ -22,8 +22,6 @@ from preloaded import SLOW_APPENDS, preloaded
 from shoal.testing import Cluster, Error, Node, Server
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 CONFIG = {
     "appendonly": "yes",
     "appendfsync": "always",

@@ -14,8 +14,6 @@ import redis
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 EVERYSEC = ("--appendonly", "yes", "--appendfsync", "everysec")
 DURABLE = ("min-replicas-to-acknowledge", 1, "min-replicas-acknowledge-timeout", 60_000)
 COUNT = 20

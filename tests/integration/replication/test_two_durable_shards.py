@@ -20,8 +20,6 @@ from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 SLOT = key_slot(b"b")
 CONFIG = {
     "min-replicas-to-acknowledge": 1,

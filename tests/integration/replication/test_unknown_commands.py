@@ -16,8 +16,6 @@ from programs import program
 from shoal.testing import Cluster, Error
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 VALKEY, REDIS = "valkey-9/valkey-server", "redis-8/redis-server"
 UNKNOWN = ("--rename-command", "MSET", "MSETNEWER")  # a command that we do not know
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 import redis
 
 NAME = "mymaster"
@@ -32,7 +31,6 @@ class TestKilledPrimary:
         site.until(lambda: all(switch in each.logged() for each in site.sentinels), "all agree")
 
 
-@pytest.mark.extended
 def test_the_primary_hands_over_to_a_replica_that_announces_a_name(site) -> None:
     site.quorum, site.down_after_ms = 1, 60_000
     primary = site.server("shoal")

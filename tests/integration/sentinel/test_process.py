@@ -11,8 +11,6 @@ import pytest
 from connections import shut_down
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 NAME = "mymaster"
 PRIMARY = f"sentinel monitor {NAME} 127.0.0.1 9 1"
 RENAMED = f"sentinel rename-command {NAME}"

@@ -9,8 +9,6 @@ from functools import partial
 
 import pytest
 
-pytestmark = pytest.mark.extended
-
 NAME = "mymaster"
 
 

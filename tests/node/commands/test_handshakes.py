@@ -41,7 +41,6 @@ FIRST = [
 
 
 @pytest.mark.parametrize("seed", range(10))
-@pytest.mark.extended
 def test_first_requests_are_answered_alike(compare: Any, seed: int) -> None:
     compare(seed, lambda rng: rng.choice(FIRST))
 

@@ -566,7 +566,6 @@ def _all(client, key: str) -> dict[bytes, bytes]:
 
 
 @pytest.mark.parametrize("entries_max", [512, 2])
-@pytest.mark.extended
 def test_random_sequences_with_a_replica(client, advance, propagated, entries_max):
     replica = type(client)(Node(Config()))
     replica.node.clock.now_ms = client.node.clock.now_ms

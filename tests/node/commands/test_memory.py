@@ -42,7 +42,6 @@ def test_usage_grows_with_the_value_and_with_an_expiry(client):
     ("add", "args"),
     [(b"RPUSH", 1), (b"SADD", 1), (b"HSET", 2), (b"ZADD", 2), (b"XADD", 3)],
 )
-@pytest.mark.extended
 def test_usage_is_near_what_a_collection_takes(client, add, args):
     """Within a third of what the allocators say."""
 
@@ -66,7 +65,6 @@ def test_usage_is_near_what_a_collection_takes(client, add, args):
         b"ZADD k 1 a 2.5 b",
     ],
 )
-@pytest.mark.extended
 def test_usage_of_small_keys_is_what_they_take(client, request_):
     name, _, *args = request_.split()
     taken = taken_by(client, lambda number: [name, b"{tag}%05d" % number, *args]) / COUNT

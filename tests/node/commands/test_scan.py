@@ -101,7 +101,6 @@ def test_a_scan_ends_though_all_keys_go_meanwhile(database):
 
 @given(cursor=st.integers(0, 2**64 - 1), count=st.integers(1, 50))
 @settings(max_examples=50, deadline=None)
-@pytest.mark.extended
 def test_any_number_is_a_cursor(cursor, count):
     database = Database(0, Changes(), Policy())
     fill(database, SPREAD[:300] + TAGGED[:300])
@@ -113,7 +112,6 @@ def test_any_number_is_a_cursor(cursor, count):
 
 @given(data=st.data(), tagged=st.booleans())
 @settings(max_examples=40, deadline=None)
-@pytest.mark.extended
 def test_what_is_there_all_the_time_is_returned(data, tagged):
     """Redis's guarantee, with keys that come and go and slots that are split between the calls."""
     pool = TAGGED if tagged else SPREAD

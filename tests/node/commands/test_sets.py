@@ -163,7 +163,6 @@ def is_even(counts: Counter[bytes], expected: set[bytes], draws: int) -> bool:
 
 @pytest.mark.parametrize("integers", [True, False])
 @pytest.mark.parametrize("size", [5, BIG])
-@pytest.mark.extended
 def test_every_member_is_as_likely(client, size, integers):
     everything = members(size, integers)
     client.call("SADD", "s", *everything)

@@ -117,7 +117,6 @@ def constants_read() -> frozenset[str]:
 
 
 @pytest.mark.parametrize("directive", TABLE, ids=lambda d: d.name)
-@pytest.mark.extended
 def test_a_directive_is_heeded_or_says_why_not(directive: Directive[object]) -> None:
     """None is accepted in silence: there is a reader or a marker, and the marker goes when a reader comes."""
     constant = directive.name.upper().replace("-", "_")

@@ -168,7 +168,6 @@ def test_random_keys_are_chosen_evenly_among_thousands(client):
         assert abs(sum(drawn[name] for name in names) - expected) < 5 * expected**0.5
 
 
-@pytest.mark.extended
 def test_random_keys_of_a_slot_that_has_shrunk(client):
     put(client.node.databases[0], *TAGGED)
     client.call("DEL", *TAGGED[50:])
@@ -184,7 +183,6 @@ def test_random_keys_of_a_split_slot(client):
     assert drawn <= set(TAGGED)
 
 
-@pytest.mark.extended
 def test_random_keys_are_chosen_evenly_whatever_the_size_of_their_slot(client):
     """Slots of one key, of a few and of thousands: none of them is drawn more often than its keys deserve."""
     few = [b"{%d}%d" % (tag, number) for tag in range(500) for number in range(tag % 20)]
@@ -227,7 +225,6 @@ def test_a_slot_of_thousands_of_keys_is_split_and_behaves_as_before(database):
 
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, len(TAGGED) - 1), st.integers(1, 900)), max_size=25))
 @settings(max_examples=40, deadline=None)
-@pytest.mark.extended
 def test_a_split_slot_holds_what_a_dict_would(steps):
     database = Database(0, Changes(), Policy())
     expected: dict[bytes, int] = {}

@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any
 
 import hiredis
-import pytest
 
 from node.engine.core.glob import glob_matches
 from node.resp.encode import command
@@ -24,7 +23,6 @@ def matching(subscriber: Any, publisher: Any, channel: bytes) -> list[bytes]:
     return sorted(reader.gets()[1] for _ in range(count))
 
 
-@pytest.mark.extended
 def test_random_patterns_and_channels(new_client: Any, advance: Any) -> None:
     publisher = new_client()
     for seed in range(30):

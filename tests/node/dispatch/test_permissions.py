@@ -106,7 +106,6 @@ def _parsed(replies: bytes) -> list[Any]:
 
 
 @pytest.mark.parametrize("rules", RULES)
-@pytest.mark.extended
 def test_pipelining_does_not_change_what_scripts_may_do(new_peer: Any, rules: str) -> None:
     rng, requests = random.Random(rules), []
     for _ in range(300):
@@ -117,7 +116,6 @@ def test_pipelining_does_not_change_what_scripts_may_do(new_peer: Any, rules: st
 
 
 @pytest.mark.parametrize("rules", RULES)
-@pytest.mark.extended
 def test_scripts_may_do_what_their_user_may(new_peer: Any, rules: str) -> None:
     rng, rules = random.Random(rules), rules + " +eval"
     requests = [argv for _ in range(300) if (argv := _request(rng))[0] != b"EVAL" and argv != [b"GET"]]
@@ -168,7 +166,6 @@ def _request_of_databases(rng: random.Random) -> list[bytes]:
 
 
 @pytest.mark.parametrize("rules", LIMITED)
-@pytest.mark.extended
 def test_permissions_are_those_of_the_database_that_is_selected(new_peer: Any, rules: str) -> None:
     """Also of one that a transaction or a script has selected."""
     rng = random.Random(rules)

@@ -42,7 +42,6 @@ def _request(rng: random.Random) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", slow_after(5, range(20)))
-@pytest.mark.extended
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request)
 
@@ -69,7 +68,6 @@ def _long_request(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.parametrize("has_sink", [False, True])
 @pytest.mark.parametrize("seed", slow_after(4, range(10)))
-@pytest.mark.extended
 def test_long_strings_are_sent_as_they_were_when_read(new_peer, seed, has_sink):
     rng = random.Random(seed)
     pipelined, one_by_one = new_peer(), new_peer()

@@ -93,7 +93,6 @@ def _propagated(stream: Stream) -> list[list[bytes]]:
 
 @pytest.mark.parametrize("watched", [False, True])
 @pytest.mark.parametrize("seed", range(8))
-@pytest.mark.extended
 def test_pipelining_does_not_change_the_stream(new_peer, seed, watched):
     rng = random.Random(seed)
     streams: list[list[list[bytes]]] = []
@@ -192,7 +191,6 @@ def _sent_by_a_primary(rng: random.Random, databases: int) -> bytes:
 @pytest.mark.parametrize("in_cluster", [False, True])
 @pytest.mark.parametrize("watched", [False, True])
 @pytest.mark.parametrize("seed", range(8))
-@pytest.mark.extended
 async def test_a_replica_applies_a_stream_as_it_would_each_command(
     new_peer, tmp_path, seed, watched, in_cluster
 ):

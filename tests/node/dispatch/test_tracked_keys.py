@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import random
 
-import pytest
-
 from node.dispatch.invalidation import Invalidation
 from node.dispatch.tracked_keys import TrackedKeys
 
 
-@pytest.mark.extended
 def test_against_a_model() -> None:
     """Every operation in any order: who holds what, counts, and a random key that is one of them."""
     for seed in range(20):

@@ -60,7 +60,6 @@ def test_pipelining_changes_nothing(compare: Any, seed: int) -> None:
 
 @pytest.mark.parametrize("has_sink", [False, True])
 @pytest.mark.parametrize("seed", slow_after(4, range(12)))
-@pytest.mark.extended
 def test_it_does_not_matter_how_requests_arrive(new_peer: Any, seed: int, has_sink: bool) -> None:
     """Whole, one by one, or cut anywhere: replies, data, what is counted and what is propagated agree."""
     rng = random.Random(seed)
@@ -125,7 +124,6 @@ _RULES_CHANGED = b"*3\r\n-NOPERM ACLs rules changed between"
 )
 @pytest.mark.parametrize("watches", [False, True])
 @pytest.mark.usefixtures("nothing_waits")  # what is freed meanwhile would make room
-@pytest.mark.extended
 def test_another_client_comes_between(
     new_peer: Any, between: str, outcomes: list[bytes], watches: bool
 ) -> None:

@@ -32,7 +32,6 @@ def test_each_field_comes_once_where_nothing_changes(client: Any, size: int, cou
 
 
 @pytest.mark.parametrize("seed", range(8))
-@pytest.mark.extended
 def test_nothing_is_missed_while_the_table_changes(client: Any, seed: int) -> None:
     """It grows to many buckets and shrinks to few several times during the walk."""
     rng = random.Random(seed)

@@ -109,7 +109,6 @@ def test_with_few_keys_new_ones_are_candidates_too(client, limit, policy):
     assert len(client.call("KEYS", "hot*")) >= 19
 
 
-@pytest.mark.extended
 def test_a_wide_request_leaves_no_memory_behind(client):
     keys = [f"{{a}}{number}" for number in range(100_000)]
     before = counted_bytes()
@@ -293,7 +292,6 @@ def test_a_lowered_limit_is_enforced_in_slices(client, used, monkeypatch):
     assert used() <= 100 * KB
 
 
-@pytest.mark.extended
 def test_what_writers_add_is_made_up_for_at_once(client, limit, used, monkeypatch):
     """Even by a turn that adds far more than a slice evicts, on a machine that has little time for us."""
     monkeypatch.setattr(module.time, "monotonic", itertools.count(1000.0).__next__)
@@ -325,7 +323,6 @@ def test_the_time_over_the_limit_is_reported(client, limit):
     assert client.node.eviction.exceeded_s > 0
 
 
-@pytest.mark.extended
 def test_garbage_of_scripts_evicts_nothing(client, monkeypatch):
     """Nor does what they hold refuse a write."""
     client.call("SET", "k", "v")

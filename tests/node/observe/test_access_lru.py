@@ -43,7 +43,6 @@ def _requests(*first: str) -> Callable[[random.Random], list[bytes]]:
 
 
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.extended
 def test_times_are_recorded_alike(compare, seed):
     node = compare(seed, _requests("CONFIG SET maxmemory-policy allkeys-lru"))
     assert lru_data_of(node.databases[0])

@@ -94,7 +94,6 @@ def test_the_heap_of_lua_is_not_counted(client):
     assert memory.usage().used_bytes - before < MB / 4
 
 
-@pytest.mark.extended
 def test_a_fragmented_heap_does_not_slow_a_measurement():
     """The C library's own statistics visit each of the 200,000 free chunks, which takes many milliseconds."""
 

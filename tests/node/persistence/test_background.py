@@ -64,7 +64,6 @@ async def keys_read(snapshot: Snapshot) -> list[tuple[Any, ...]]:
 
 
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.extended
 async def test_tables_may_grow_shrink_and_move_between_any_two_steps(
     context: NodeContext, snapshots: Snapshots, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:

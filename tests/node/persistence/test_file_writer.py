@@ -202,7 +202,6 @@ async def test_a_slow_disk_holds_the_walk_back_and_evicts_nothing(running, node,
     assert (field(client, "rdb_last_bgsave_status"), field(client, "evicted_keys")) == ("ok", "0")
 
 
-@pytest.mark.extended
 async def test_a_save_keeps_pace_beside_the_slow_scripts_of_four_clients(
     running, node, client, new_client, nursery, monkeypatch
 ):

@@ -45,7 +45,6 @@ async def test_introduces_itself(node: Node, primary: Any) -> None:
 @pytest.mark.parametrize("marked", [False, True])
 @pytest.mark.parametrize("piece", [1, 7, 100_000])
 @pytest.mark.parametrize("way", ["disabled", "on-empty-db", "swapdb", "flushdb", "flush-before-load"])
-@pytest.mark.extended
 async def test_loads_a_snapshot_however_it_is_cut(
     node: Node, primary: Any, marked: bool, piece: int, way: str, snapshot_of: Any, stored: Any
 ) -> None:

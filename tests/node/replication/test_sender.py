@@ -249,7 +249,6 @@ class TestSpill:
         assert os.strerror(errno.EIO) in warnings[0]
 
     @pytest.mark.parametrize("seed", range(3))
-    @pytest.mark.extended
     async def test_each_replica_gets_the_stream_at_any_pace(
         self,
         running: None,

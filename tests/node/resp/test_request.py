@@ -67,7 +67,6 @@ def test_an_empty_request_before_a_cut_one_is_not_taken_for_the_end():
 
 
 @given(_REQUESTS, _CUTS)
-@pytest.mark.extended
 def test_requests_come_out_as_they_went_in_however_they_are_cut(requests, cuts):
     data = b"".join(map(_encoded, requests))
     assert _fed(_cut(data, cuts)) == (requests, None)
@@ -75,7 +74,6 @@ def test_requests_come_out_as_they_went_in_however_they_are_cut(requests, cuts):
 
 @given(st.lists(_PIECES, max_size=8).map(b"".join), _CUTS)
 @settings(max_examples=400)
-@pytest.mark.extended
 def test_cuts_make_no_difference_to_anything(data, cuts):
     wanted = _bytewise(data)
     assert _fed([data] if data else []) == wanted

@@ -136,7 +136,6 @@ def test_a_replica_replaces_a_silent_primary(
         assert read(cluster) == b"Ada"
 
 
-@pytest.mark.extended
 def test_a_refused_reshard_leaves_the_cluster_running() -> None:
     with Cluster(shards=2, replicas=0) as cluster:
         source, target = cluster.primary_of("b"), cluster.primary_of("a")

@@ -17,8 +17,6 @@ from shoal.testing import Cluster, Error, Node, Tls
 from shoal.testing.forks import HASH_SEEDS
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 PATIENT = {"cluster-node-timeout": 15_000}
 
 

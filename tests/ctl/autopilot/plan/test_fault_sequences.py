@@ -119,7 +119,6 @@ def resized_pool(rng):
 @pytest.mark.parametrize(
     "seeds", slow_after(1, [range(8), range(8, 250), range(250, 500), range(500, 750)]), ids=str
 )
-@pytest.mark.extended
 def test_the_cluster_converges_and_then_rests(scenario, seeds):
     for seed in seeds:
         try:
@@ -130,7 +129,6 @@ def test_the_cluster_converges_and_then_rests(scenario, seeds):
 
 
 @pytest.mark.parametrize("seed", slow_after(2, range(40)))
-@pytest.mark.extended
 def test_the_final_layout_survives_the_loss_of_any_zone(seed):
     rng = Random(seed)
     zones, shapes = "abc" * 4, [(1, 2), (2, 1), (3, 1), (3, 2), (5, 1)]

@@ -17,8 +17,6 @@ from programs import server_program
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 DATABASES = {"cluster-databases": 4}
 
 

@@ -33,8 +33,6 @@ from programs import program
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(scope="module")
 def shared() -> Iterator[tuple[Cluster, Cluster]]:

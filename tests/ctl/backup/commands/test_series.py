@@ -29,8 +29,6 @@ from ctl.execute import shell
 from ctl.execute.local import cluster as local
 from waiting import wait_until, wait_until_async
 
-pytestmark = pytest.mark.extended
-
 PUT = 'mkdir -p "$(dirname "{0}/$BACKUP_NAME")" && cp "$BACKUP_FILE" "{0}/$BACKUP_NAME"'
 GET = 'cp "{0}/$BACKUP_NAME" "$BACKUP_FILE"'
 REMOVE = 'rm "{0}/$BACKUP_NAME"'

@@ -44,7 +44,6 @@ def test_a_path_must_end_between_commands(tmp_path: Path) -> None:
         change_file(tmp_path, Extent("id", 0, 10)).add(Chunk(Position("id", 0), stream("INCR a")))
 
 
-@pytest.mark.extended
 @pytest.mark.trio
 async def test_an_import_counts_before_its_end_is_reported(tmp_path: Path) -> None:
     data = stream(

@@ -32,7 +32,6 @@ def fetch(url: str, tls: ssl.SSLContext | None = None, **headers: str) -> tuple[
             return error.code, error.read().decode()
 
 
-@pytest.mark.extended
 def test_the_address_has_the_token(small: Any, dashboard: Callable[..., str]) -> None:
     url = dashboard("--dir", str(small.directory))
     status, page = fetch(url)
@@ -43,7 +42,6 @@ def test_the_address_has_the_token(small: Any, dashboard: Callable[..., str]) ->
     assert fetch(url, Host="shoal.example")[0] == 403
 
 
-@pytest.mark.extended
 def test_a_password_is_asked_for_over_tls(
     small: Any, dashboard: Callable[..., str], certificates: Path
 ) -> None:

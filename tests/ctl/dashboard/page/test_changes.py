@@ -11,8 +11,6 @@ import pytest
 from ctl.commands.apply import read_plan
 from ctl.execute.journal import Journal, journals_of
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.fixture(scope="module")
 def small(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:

@@ -11,8 +11,6 @@ import redis
 
 from shoal.testing import Cluster, Tls
 
-pytestmark = pytest.mark.extended
-
 MARKUP = "<img/src=x>"
 BIG = "18446744073709551613"
 ENTER = "\ue007"

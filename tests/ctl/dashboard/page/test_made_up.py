@@ -29,8 +29,6 @@ from node.base.http_server import port_of, serve
 SHARDS = 100
 MARKUP = "<img src=x onerror=document.body.dataset.fooled=1>"
 
-pytestmark = pytest.mark.extended
-
 
 class MadeUp:
     """A cluster that is busy, in which slots wander between the first two shards."""

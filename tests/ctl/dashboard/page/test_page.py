@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import pytest
 from redis import Redis
 
 from ctl.execute.local.processes import send_signal
@@ -30,8 +29,6 @@ new MutationObserver(() => {
   if (state.className !== problems.className) contradictions.push([state.textContent, problems.textContent]);
 }).observe(document.body, { subtree: true, attributeFilter: ["class"] });
 """
-
-pytestmark = pytest.mark.extended
 
 
 def test_it_shows_nodes_and_slots_and_a_fail_over(

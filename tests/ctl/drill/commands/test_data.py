@@ -20,8 +20,6 @@ from programs import program
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
 KILL = ("kill", "--duration", "0.1", *BRIEFLY)
 ROLLING = ("restart-rolling", *BRIEFLY)

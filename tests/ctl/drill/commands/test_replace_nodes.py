@@ -16,8 +16,6 @@ from ctl.snapshot import Member
 from shoal.testing import Cluster
 from waiting import wait_until
 
-pytestmark = pytest.mark.extended
-
 DURABLE = {
     "min-replicas-to-acknowledge": 1,
     "min-replicas-acknowledge-timeout": 30_000,

@@ -29,8 +29,6 @@ from ctl.execute.autopilot_status import HOLDS
 from ctl.execute.local import cluster as local
 from waiting import wait_until, wait_until_async
 
-pytestmark = pytest.mark.extended
-
 NODE_TIMEOUT_MS = 3000  # also the sentinels' down-after-milliseconds
 BRIEF = ("--duration", "0.1")  # `hold` prolongs these two
 PAST_THE_TIMEOUT = ("--duration", "3.1")

@@ -14,8 +14,6 @@ from ctl.execute.gather import gather
 from ctl.execute.local.processes import send_signal
 from small_clusters import Create, send
 
-pytestmark = pytest.mark.extended
-
 
 def test_a_node_that_is_slow_to_die_is_started_again(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch

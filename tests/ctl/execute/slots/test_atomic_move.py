@@ -17,8 +17,6 @@ from gossip.slots import key_slot
 from programs import server_program
 from shoal.testing import Cluster, Error
 
-pytestmark = pytest.mark.extended
-
 REDIS = "redis-8/redis-server"
 CONFIG = {"cluster-node-timeout": 30_000, "enable-debug-command": "yes"}
 KEYS = ("b", "c")

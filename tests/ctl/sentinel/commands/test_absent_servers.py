@@ -15,8 +15,6 @@ from small_clusters import send
 from waiting import wait_until
 from watching import NAME, kill_primary, problems
 
-pytestmark = pytest.mark.extended
-
 Deploy = Callable[..., int]
 
 

@@ -18,8 +18,6 @@ from verbs import DEADLINE_S, begun, read_until
 from waiting import wait_until
 from watching import DOWN_AFTER_MS, kill_primary, primary_client, problems
 
-pytestmark = pytest.mark.extended
-
 OLD, NEW = "old-secret", "new-secret"
 QUIET = ("--quiet-for", "1", "--yes")
 SERVERS = [

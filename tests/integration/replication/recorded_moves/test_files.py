@@ -14,8 +14,6 @@ from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 
 def draft_of_nodes_conf(node: Server) -> Path:
     return node.directory / f"nodes.conf.{node.pid}.tmp"

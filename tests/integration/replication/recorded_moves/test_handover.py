@@ -9,8 +9,6 @@ from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 
 def record_of(node: Server) -> str:
     lines = (node.directory / "nodes.conf").read_text().splitlines()

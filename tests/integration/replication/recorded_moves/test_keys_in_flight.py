@@ -15,8 +15,6 @@ from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 
 @contextmanager
 def late_link(port: int, target: Server) -> Iterator[tuple[Event, Callable[[], None]]]:

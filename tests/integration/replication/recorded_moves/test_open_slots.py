@@ -9,8 +9,6 @@ from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
-pytestmark = pytest.mark.extended
-
 
 def test_replicas_that_join_during_a_move_by_keys_continue_it(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")

@@ -9,8 +9,6 @@ from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection, parsed
 
-pytestmark = pytest.mark.extended
-
 
 @pytest.mark.parametrize("cluster", [{"rename-command": "HELLO secret"}], indirect=True, ids=["HELLO"])
 def test_keys_move_if_a_command_has_another_name(cluster: Cluster) -> None:

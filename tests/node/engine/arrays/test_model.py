@@ -126,7 +126,6 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", range(12))
-@pytest.mark.extended
 def test_an_array_is_a_dict_of_indices(client: Any, node: Node, seed: int) -> None:
     model = Model(client, node, seed)
     steps = [

@@ -115,7 +115,6 @@ def test_many_stars_take_no_longer_than_both_lengths_together() -> None:
     [b"*" * 100_000, b"[" + b"abc" * 33_000, b"*a?" * 33_000, b"?" * 100_000, b"[a-c][^b]" * 11_000],
     ids=lambda pattern: pattern[:9],
 )
-@pytest.mark.extended
 def test_a_long_pattern_is_read_once(pattern: bytes, nocase: bool) -> None:
     short = shortened(pattern, nocase)
     began = time.process_time()

@@ -76,7 +76,6 @@ def test_every_type_goes_in_slices_and_entirely(client: Any, kind: str) -> None:
         ["FLUSHDB", "ASYNC"],
     ],
 )
-@pytest.mark.extended
 def test_nobody_waits_whatever_takes_a_value_away(client: Any, node: Any, args: list[str]) -> None:
     fill(client, "set")
     client.call("SADD", "other", "a")

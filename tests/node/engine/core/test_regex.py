@@ -67,7 +67,6 @@ def test_errors_are_reported(pattern: str, wrong: str) -> None:
         regex_matches(pattern.encode(), b"")
 
 
-@pytest.mark.extended
 def test_random_patterns_match_what_those_of_python_do() -> None:
     rng = random.Random(1)
     parts = ["a", "b", "c", ".", "[ab]", "[^a]", "(a|b)", "(ab|c)", "(a*b)"]
@@ -97,7 +96,6 @@ def test_no_pattern_takes_more_than_linear_time(pattern: bytes, text: bytes) -> 
     assert time.process_time() - start_s < 2
 
 
-@pytest.mark.extended
 def test_random_patterns_are_those_of_redis(start_peer: Callable[..., Any]) -> None:
     """Mistakes included, but without NOCASE: there TRE folds escaped letters in plain patterns alone."""
     server = start_peer("redis-8/redis-server")

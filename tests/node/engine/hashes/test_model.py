@@ -129,7 +129,6 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", range(16))
-@pytest.mark.extended
 def test_random_histories(client: Any, node: Node, seed: int) -> None:
     node.clock.is_stopped = True
     model = Model(client, node, seed)

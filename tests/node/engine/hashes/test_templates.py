@@ -420,7 +420,6 @@ def run_history(client, node, usage, seed):
 
 
 @pytest.mark.parametrize("seed", range(10))
-@pytest.mark.extended
 def test_random_histories(client, node, usage, seed):
     run_history(client, node, usage, seed)
 

@@ -175,7 +175,6 @@ def test_bad_input_gets_an_error_and_changes_nothing(
     assert client.call("JSON.GET", "d") == text.encode()
 
 
-@pytest.mark.extended
 def test_a_write_that_would_exhaust_the_memory_is_refused(client: Any) -> None:
     client.call("JSON.SET", "d", "$", json.dumps([[]] * 300_000))
     for name in ("JSON.SET", "JSON.MSET", "JSON.MERGE", "JSON.ARRAPPEND"):

@@ -43,7 +43,6 @@ def _as_python_reads(data: bytes) -> bytes | None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-@pytest.mark.extended
 def test_damaged_text_is_refused_exactly_when_python_refuses_it(client: Any, seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(150):
@@ -101,7 +100,6 @@ def test_the_other_fpha_types(client: Any) -> None:
     assert client.error("JSON.SET", "d", "$", "[]", "FPHA", "FP8") == "ERR invalid FPHA type"
 
 
-@pytest.mark.extended
 def test_damaged_paths_get_a_reply(client: Any) -> None:
     rng = random.Random(0)
     client.call("JSON.SET", "d", "$", text_of([random_value(rng) for _ in range(4)]))
@@ -153,7 +151,6 @@ def _restored(client: Any, version: int, items: bytes) -> str | None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-@pytest.mark.extended
 def test_cbor_loads_and_damaged_cbor_is_refused_or_valid(client: Any, seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(150):

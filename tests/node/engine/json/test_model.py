@@ -95,7 +95,6 @@ def _stored(client: Any, *path: str, key: str = "d") -> str:
 
 
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.extended
 def test_paths_match_what_the_model_matches(client: Any, seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(40):
@@ -108,7 +107,6 @@ def test_paths_match_what_the_model_matches(client: Any, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.extended
 def test_changes_are_those_of_the_model(client: Any, replica: Any, seed: int) -> None:
     rng = random.Random(seed)
     document: Any = REMOVED
@@ -133,7 +131,6 @@ def test_changes_are_those_of_the_model(client: Any, replica: Any, seed: int) ->
     assert replica.call("DUMP", "d") == client.call("DUMP", "d")
 
 
-@pytest.mark.extended
 def test_a_large_object_finds_its_members_while_they_come_and_go(client: Any) -> None:
     rng = random.Random(0)
     model: dict[str, Any] = {"kept": 0}

@@ -14,8 +14,6 @@ from node.dataset.database import Database, Policy
 from node.engine.keyspace.eviction import KeyEvictor
 from node.engine.keyspace.use_clock import FREQUENCIES, TIMES
 
-pytestmark = pytest.mark.extended
-
 POLICIES = [
     *(f"{keys}-{order}" for keys in ("allkeys", "volatile") for order in ("lru", "lrm", "lfu", "random")),
     "volatile-ttl",

@@ -6,7 +6,6 @@ import time
 from itertools import islice
 from statistics import median
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -100,7 +99,6 @@ def test_clear_forgets_everything():
     ),
     st.integers(0, 3000),
 )
-@pytest.mark.extended
 def test_index_and_expiries_agree(steps, now_ms):
     expiries = FieldExpiries()
     expected: dict[bytes, int] = {}

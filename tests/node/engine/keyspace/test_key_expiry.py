@@ -17,7 +17,6 @@ FAR_MS = 1 << 50
     [(b"", 300, 0), (b"{tag}", 20, 0), (b"{tag}", 20, 500), (b"{tag}", 3000, 0)],
     ids=["many slots", "one slot", "few among many", "several buckets"],
 )
-@pytest.mark.extended
 def test_against_a_dict(node: Any, client: Any, advance: Any, tag: bytes, keys: int, lasting: int) -> None:
     rng, database = random.Random(keys), node.databases[0]
     model: dict[bytes, int | None] = {b"%blasting%d" % (tag, number): None for number in range(lasting)}

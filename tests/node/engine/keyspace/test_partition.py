@@ -22,7 +22,6 @@ def _value(rng: random.Random):
 
 
 @pytest.mark.parametrize("seed", range(12))
-@pytest.mark.extended
 def test_it_holds_what_a_dict_would(seed):
     """Keys come and go in waves, so that buckets split and join."""
     rng = random.Random(seed)

@@ -108,7 +108,6 @@ def background_work(rng: random.Random, node: Node, client: Any) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(5 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1))
-@pytest.mark.extended
 def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any], seed: int) -> None:
     rng, mixture = random.Random(seed), Mixture(seed)
     for setting in directives(seed):
@@ -138,7 +137,6 @@ def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any],
 
 @pytest.mark.parametrize("key", large_collections.CHANGES)
 @pytest.mark.parametrize("seed", seeds(STEPS_PER_SEED, STEPS_PER_SEED, share=0.02))
-@pytest.mark.extended
 def test_a_large_collection_changes_between_any_two_steps(
     node: Node, client: Any, key: str, seed: int
 ) -> None:
@@ -163,7 +161,6 @@ def test_a_large_collection_changes_between_any_two_steps(
 
 
 @pytest.mark.parametrize("key", large_collections.CHANGES)
-@pytest.mark.extended
 def test_an_abandoned_shadow_leaves_the_live_value_intact(node: Node, client: Any, key: str) -> None:
     """Memory runs out within a command. Under AddressSanitizer, this shows that no freed part is read."""
     rng, abandoned = random.Random(key), 0

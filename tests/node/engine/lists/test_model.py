@@ -138,7 +138,6 @@ class Model:
 
 
 @pytest.mark.parametrize(("seed", "depth"), list(enumerate([0] * 24 + [1] * 8 + [2] * 4)))
-@pytest.mark.extended
 def test_random_histories(client: Any, node: Node, seed: int, depth: int) -> None:
     client.call(b"CONFIG", b"SET", b"list-compress-depth", depth)
     model = Model(client, node, seed)
@@ -155,7 +154,6 @@ def test_random_histories(client: Any, node: Node, seed: int, depth: int) -> Non
     model.check()
 
 
-@pytest.mark.extended
 def test_a_queue_of_many(client: Any, node: Node) -> None:
     """What comes at one end and goes at the other, in both directions."""
     for push, pop in ((b"RPUSH", b"LPOP"), (b"LPUSH", b"RPOP")):
@@ -185,7 +183,6 @@ def _pushed(items: list[bytes], limits: Limits) -> List:
 
 @pytest.mark.parametrize("item", [b"element", b"%d" % 2**40, b"7", b"", b"x" * 200, b"x" * 300, b"\xff" * 9])
 @pytest.mark.parametrize("size", [-1, -2, -3])
-@pytest.mark.extended
 def test_a_list_grows_into_a_quicklist_where_redis_has_it_so(item: bytes, size: int) -> None:
     """A listpack takes an element when its bytes and those of the element together are within the limit."""
     limits = Limits(list_max_listpack_size=size)
@@ -209,7 +206,6 @@ def test_a_limit_of_elements(client: Any) -> None:
     assert client.call(b"OBJECT", b"ENCODING", b"long") == b"quicklist"
 
 
-@pytest.mark.extended
 def test_a_quicklist_shrinks_to_a_listpack_at_half_the_limit(client: Any) -> None:
     items = [b"element:%04d" % number for number in range(2000)]
     client.call(b"RPUSH", b"l", *items)
@@ -257,7 +253,6 @@ def test_lists_are_compact() -> None:
     assert List.from_items([b"element:%d" % number for number in range(10)], DEFAULT).memory_bytes() == 0
 
 
-@pytest.mark.extended
 def test_a_list_is_compact_again_that_was_thinned_out_or_had_long_elements(client: Any) -> None:
     client.call(b"RPUSH", b"thinned", *[b"%d" % (number % 10) for number in range(20_000)])
     for digit in range(1, 10):

@@ -21,7 +21,6 @@ def move(
 
 
 @pytest.mark.parametrize("length", [6, 700])
-@pytest.mark.extended
 def test_a_primary_and_its_replica_follow_the_model(client: Any, replica: Any, length: int) -> None:
     rng = random.Random(length)
     client.call("CONFIG", "SET", "list-max-listpack-size", 20, "list-compress-depth", 1)

@@ -145,7 +145,6 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", range(16))
-@pytest.mark.extended
 def test_random_histories(client: Any, node: Node, advance: Callable[[int], None], seed: int) -> None:
     model = Model(client, node, advance, seed)
     often = [

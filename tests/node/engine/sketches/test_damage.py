@@ -47,7 +47,6 @@ def use(client: Any) -> None:
 
 
 @pytest.mark.parametrize("key", payloads("bloom"))
-@pytest.mark.extended
 def test_damaged_payloads(client: Any, key: bytes) -> None:
     rng, accepted = random.Random(key), 0
     client.call("CONFIG", "SET", "rdbcompression", "no")

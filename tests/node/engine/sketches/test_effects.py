@@ -28,7 +28,6 @@ def add(client: Any, kind: bytes, key: str, item: int) -> None:
 
 
 @pytest.mark.parametrize("kind", EACH_TYPE)
-@pytest.mark.extended
 def test_copies_stay_equal_under_the_same_writes(client: Any, replica: Any, kind: bytes) -> None:
     """Also a copy that was made midway, and one that nobody reads."""
     rng = random.Random(0)

@@ -105,7 +105,6 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", slow_after(4, range(15)))
-@pytest.mark.extended
 def test_random_histories(client: Any, node: Node, seed: int) -> None:
     model = Model(client, node, seed)
     model.add()
@@ -230,7 +229,6 @@ class Deliveries:
 
 
 @pytest.mark.parametrize("seed", slow_after(4, range(10)))
-@pytest.mark.extended
 def test_groups_have_what_was_delivered(client: Any, node: Node, advance: Any, seed: int) -> None:
     model = Deliveries(client, node, advance, seed)
     model.add()
@@ -254,7 +252,6 @@ def test_groups_have_what_was_delivered(client: Any, node: Node, advance: Any, s
     model.check()
 
 
-@pytest.mark.extended
 def test_thousands_are_acknowledged_in_any_order(client: Any, node: Node) -> None:
     """Many enough for chunks of pending entries to be split, joined and dropped."""
     rng = random.Random(5)
@@ -354,7 +351,6 @@ def test_nodes_of_the_radix_tree(client: Any, bases: list[int], nodes: int) -> N
     assert client.call("XINFO", "STREAM", "s")[5] == nodes
 
 
-@pytest.mark.extended
 def test_a_stream_is_small_in_memory(client: Any, node: Node) -> None:
     for number in range(20_000):
         client.call("XADD", "s", f"{1_700_000_000_000 + number}-0", "temperature", number % 50)

@@ -108,7 +108,6 @@ def _request(rng: random.Random) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", slow_after(10, range(40)))
-@pytest.mark.extended
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request, (RESP2, RESP3)[seed % 2])
 

@@ -208,7 +208,6 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", range(25))
-@pytest.mark.extended
 def test_groups_decide_what_goes(client: Any, replica: Any, advance: Any, seed: int) -> None:
     model = Model(client, replica, seed)
     steps = [model.add] * 3 + [model.read] * 4 + [model.acknowledge, model.give_back, model.delete]

@@ -71,12 +71,10 @@ def _request(rng: random.Random) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", slow_after(10, range(40)))
-@pytest.mark.extended
 def test_pipelining_changes_nothing(compare, seed):
     compare(seed, _request)
 
 
-@pytest.mark.extended
 def test_the_last_bit_that_a_string_may_have(new_peer):
     """Not among the random requests, since BITOP would copy the 512 MB again and again."""
     asked = b"SETBIT a 4294967295 1|GETBIT a 4294967295|GETBIT a 4294967294|STRLEN a|DEL a"

@@ -44,7 +44,6 @@ def test_counting_and_searching_agree_with_a_text_of_bits(client: Any, length: i
 
 
 @pytest.mark.parametrize("operation", ["AND", "OR", "XOR", "NOT"])
-@pytest.mark.extended
 def test_combining_agrees_with_bytes_one_by_one(client: Any, operation: str) -> None:
     rng = random.Random(operation)
     for _ in range(25):

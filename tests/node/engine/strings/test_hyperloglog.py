@@ -39,7 +39,6 @@ def test_a_union_has_the_greatest_of_each_register(client: Any, seed: int) -> No
     assert client.call("PFDEBUG", "GETREG", "union") == list(map(max, *several, [0] * REGISTERS))
 
 
-@pytest.mark.extended
 def test_a_union_may_be_of_many_of_either_form(client: Any) -> None:
     rng = random.Random(7)
     several = [_ranks(rng) for _ in range(70)]

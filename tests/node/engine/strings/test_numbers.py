@@ -142,7 +142,6 @@ def _theirs(port: int, requests: list[Request]) -> list[Any]:
     ]
 
 
-@pytest.mark.extended
 def test_sums_match_redis_server(client: Any, start_redis: Callable[..., Any]) -> None:
     """Over many random pairs, sums and refusals are the same bytes."""
     rng = random.Random(20)

@@ -44,7 +44,6 @@ def best(scores: dict[str, int], prefix: str, edits_max: int) -> list[bytes]:
     return [text for *_, text in sorted(ranked)]
 
 
-@pytest.mark.extended
 def test_suggestions_equal_those_of_a_model(client: Any, replica: Any) -> None:
     rng, scores = random.Random(0), {}
 

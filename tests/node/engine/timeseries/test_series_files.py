@@ -64,7 +64,6 @@ def test_version_8_is_read(client: Any) -> None:
 
 
 @pytest.mark.parametrize("key", ["ts:wild", "ts:plain", "ts:twa"])
-@pytest.mark.extended
 def test_a_damaged_payload_is_refused_or_is_a_sound_series(client: Any, key: str) -> None:
     client.call("CONFIG", "SET", "rdbcompression", "no")
     for request in making_requests("timeseries"):

@@ -166,7 +166,6 @@ def reload(client: Any, key: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-@pytest.mark.extended
 def test_ranges_equal_those_of_a_model(client: Any, seed: int) -> None:
     rng, series = random.Random(seed), dict[int, float]()
     create(client, rng, "k")
@@ -181,7 +180,6 @@ def test_ranges_equal_those_of_a_model(client: Any, seed: int) -> None:
 
 
 @pytest.mark.parametrize("name", AGGREGATORS)
-@pytest.mark.extended
 def test_a_target_has_the_closed_buckets_of_its_source(client: Any, replica: Any, name: str) -> None:
     for seed in range(6 if name == "twa" else 1):
         rng, series, latest = random.Random(f"{name}{seed}"), dict[int, float](), 0

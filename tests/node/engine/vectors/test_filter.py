@@ -53,7 +53,6 @@ TERMS = [
 OPERATORS = ["+", "-", "*", "/", "%", "**", "==", "!=", "<", "<=", ">", ">=", "in", "and", "or", "&&", "||"]
 
 
-@pytest.mark.extended
 def test_random_expressions_are_met_as_in_redis(
     ask: Callable[[str], Any], start_peer: Callable[..., Any]
 ) -> None:
@@ -98,7 +97,6 @@ def test_attributes_that_are_no_json(client: Any, attributes: str) -> None:
     "expression",
     ["(" * 10**6, "!" * 10**6, "1+" * 10**6, "[1," * 10**6, "[" + "1," * 10**6, "'" * 10**6 + "x"],
 )
-@pytest.mark.extended
 def test_hostile_expressions(client: Any, expression: str) -> None:
     client.call("VADD", "v", "VALUES", 2, 1, 1, "m", "SETATTR", "{}")
     assert "syntax error in FILTER" in client.error("VSIM", "v", "ELE", "m", "FILTER", expression)

@@ -44,7 +44,6 @@ def check(node: Node, key: bytes = b"v") -> None:
 
 @pytest.mark.parametrize("options", [["NOQUANT"], ["Q8"], ["BIN"], ["M", 4, "EF", 3], ["NOQUANT", "M", 5]])
 @pytest.mark.parametrize("seed", [1, 2])
-@pytest.mark.extended
 def test_a_long_history(client: Any, node: Node, options: list[Any], seed: int) -> None:
     rng = random.Random(seed)
     names = [b"member:%d" % number for number in range(rng.choice([3, 40, 400]))]
@@ -94,7 +93,6 @@ def test_a_vector_comes_back(client: Any) -> None:
 
 
 @pytest.mark.parametrize(("options", "wanted"), [(["NOQUANT"], 0.85), (["Q8"], 0.85)])
-@pytest.mark.extended
 def test_the_nearest_are_found(client: Any, node: Node, options: list[str], wanted: float) -> None:
     """Also after two thirds of the members have gone, in a graph too large to be looked at whole."""
     rng = random.Random(3)
@@ -143,7 +141,6 @@ def test_a_copy_is_a_set_of_its_own(client: Any, node: Node) -> None:
 
 @pytest.mark.parametrize("count", [1, 4, 700])
 @pytest.mark.parametrize("changed", ["v", "w"])
-@pytest.mark.extended
 def test_a_change_to_a_set_or_its_copy_leaves_the_other_alone(
     client: Any, node: Node, count: int, changed: str
 ) -> None:

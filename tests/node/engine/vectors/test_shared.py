@@ -17,8 +17,6 @@ from node.engine.vectors.similar import LongSearch, begun_search
 from node.engine.vectors.threads import Threads
 from node.registry.spec import DECLARED
 
-pytestmark = pytest.mark.extended
-
 COUNT = 12_000
 DIMENSIONS = 16
 VSIM: Any = next(spec.handler for spec in DECLARED if spec.name == b"VSIM")

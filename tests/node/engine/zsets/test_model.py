@@ -121,7 +121,6 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", range(12))
-@pytest.mark.extended
 def test_random_histories(client: Any, node: Node, seed: int) -> None:
     model = Model(client, node, seed)
     steps = [

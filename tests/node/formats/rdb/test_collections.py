@@ -184,7 +184,6 @@ def test_values_without_elements_are_distinguished(type_code: int, body: bytes) 
 
 @settings(deadline=None, max_examples=400)
 @given(st.sampled_from(OLD_BODIES + NEW_BODIES), st.data())
-@pytest.mark.extended
 def test_damage_inside_is_an_error_or_another_value(
     example: tuple[int, bytes, Any], data: st.DataObject
 ) -> None:
@@ -272,7 +271,6 @@ def _commands() -> list[tuple[bytes, ...]]:
     return commands
 
 
-@pytest.mark.extended
 def test_redis_server_restores_ours_and_we_load_its(start_redis: Callable[..., Any]) -> None:
     """Its DUMP → our value → our DUMP → its RESTORE: the same to DEBUG DIGEST-VALUE, in the same encoding."""
     with redis.Redis(port=start_redis("--enable-debug-command", "yes").port) as client:

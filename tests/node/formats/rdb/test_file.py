@@ -335,7 +335,6 @@ def test_a_file_that_ends_early_is_an_error(size: int) -> None:
 
 @settings(max_examples=300)
 @given(st.data())
-@pytest.mark.extended
 def test_damaged_files_load_or_are_refused(data: st.DataObject) -> None:
     """Bits flipped, bytes inserted or taken out: RdbError, unless the file says that it has no checksum."""
     whole = bytearray(

@@ -37,7 +37,6 @@ def decode(data: bytes) -> list[bytes]:
         st.binary(max_size=80) | st.sampled_from([*_EDGES, 2**63 - 1, -(2**63)]).map(lambda n: b"%d" % n)
     )
 )
-@pytest.mark.extended
 def test_what_is_encoded_is_decoded(items: list[bytes]) -> None:
     assert decode(listpacks.encode(items)) == items
 
@@ -66,7 +65,6 @@ def test_very_many_entries_have_no_count() -> None:
 
 
 @given(st.lists(st.binary(max_size=5) | st.sampled_from([b"x" * 200, b"300"])), st.data())
-@pytest.mark.extended
 def test_damage_is_an_error_or_another_listpack(items: list[bytes], data: st.DataObject) -> None:
     raw = bytearray(listpacks.encode(items))
     for _ in range(data.draw(st.integers(1, 3))):

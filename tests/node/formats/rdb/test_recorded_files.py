@@ -223,7 +223,6 @@ def _write_sample(path: Path, sample: dict[bytes, tuple[bytes, int | None]], *, 
 
 
 @pytest.mark.parametrize("compress", [True, False])
-@pytest.mark.extended
 def test_redis_server_loads_ours(start_redis: Callable[..., Any], tmp_path: Path, compress: bool) -> None:
     sample = _sample()
     _write_sample(tmp_path / "ours.rdb", sample, compress=compress)

@@ -117,7 +117,6 @@ def sample(seed: int, count: int) -> dict[bytes, Any]:
 
 
 @pytest.mark.parametrize("compress", [True, False])
-@pytest.mark.extended
 def test_a_table_is_written_as_its_keys_one_by_one(compress: bool) -> None:
     """With their expiry times, and with what is known of their use."""
     for seed in range(2):
@@ -234,7 +233,6 @@ def loaded(
 
 
 @pytest.mark.parametrize("dialect", [RdbDialect.REDIS, RdbDialect.VALKEY])
-@pytest.mark.extended
 def test_both_loaders_make_the_same_of_a_file(dialect: RdbDialect) -> None:
     values = sample(3, 4000)
     image = image_of(values, dialect)
@@ -303,7 +301,6 @@ def small_image(rng: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(3))
-@pytest.mark.extended
 def test_damage_is_found_alike(seed: int) -> None:
     """Flipped bytes, cut files, and lengths that are not true; a longer run has other seeds (make soak)."""
     fuzz(seed, 120)

@@ -167,7 +167,6 @@ def test_a_payload_is_that_of_dump(client: Any) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.extended
 def test_other_keys_may_be_written_while_a_value_is_half_written(client: Any, kind: str) -> None:
     client.call("CONFIG", "SET", "list-compress-depth", 1)
     texts = [b"first", b"ab" * 100_000, *(b"%100d" % at for at in range(300)), LONG[:140_000]]

@@ -50,7 +50,6 @@ def _value(node: Node, key: bytes) -> Any:
     return node.databases[0].peek(key, key_slot(key), now_ms=0)
 
 
-@pytest.mark.extended
 async def test_a_file_truncated_anywhere_in_its_last_4_kb_loads_up_to_the_last_complete_command(
     make_node: Callable[..., Node], pack: Pack, tmp_path: Path
 ) -> None:

@@ -103,7 +103,6 @@ def random_steps(rng: random.Random, rows: list[dict]) -> tuple[str, list[dict]]
 
 
 @pytest.mark.parametrize("seed", range(3))
-@pytest.mark.extended
 def test_random_pipelines_agree_with_the_model(client, seed):
     rng, documents = random.Random(seed), fill(client, seed)
     for _ in range(25):
@@ -212,7 +211,6 @@ def test_memory_is_limited_but_a_bounded_sort_needs_little(client):
     assert len(rows_of(client, "LOAD * SORTBY 1 @x MAX 3")) == 3
 
 
-@pytest.mark.extended
 def test_random_arguments_get_a_reply(client):
     fill(client, count=12)
     rng = random.Random(1)

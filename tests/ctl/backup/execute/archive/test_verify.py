@@ -69,7 +69,6 @@ DAMAGE: dict[str, Callable[[Path], object]] = {
 
 @pytest.mark.parametrize("file", ["*2.log", "resync-*"])
 @pytest.mark.parametrize("how", DAMAGE)
-@pytest.mark.extended
 def test_damage_costs_only_the_time_until_the_next_backup(
     ctl: Any, folder: Path, file: str, how: str
 ) -> None:
@@ -83,7 +82,6 @@ def test_damage_costs_only_the_time_until_the_next_backup(
 
 @pytest.mark.parametrize("file", ["index.json", "000000000005.log"])
 @pytest.mark.parametrize("how", DAMAGE)
-@pytest.mark.extended
 def test_damage_to_the_index_or_open_segment_is_listed(ctl: Any, folder: Path, file: str, how: str) -> None:
     DAMAGE[how](folder / "changes" / file)
     for option in ("--list", "--verify"):
@@ -173,7 +171,6 @@ def test_an_archive_that_ends_in_the_future_fails_max_lag(ctl: Any, tmp_path: Pa
     )
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("lost", ["changes*/*.json", "changes/*.json", "*/*4.log"])
 def test_verify_finds_what_the_store_has_lost(ctl: Any, tmp_path: Path, lost: str) -> None:
     folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")

@@ -32,7 +32,6 @@ def segments(folder: Path) -> list[Path]:
     return sorted(folder.glob("changes*/*.log"))
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("has_store", [False, True])
 async def test_a_kill_at_any_step_loses_nothing_that_was_flushed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_store: bool
@@ -191,7 +190,6 @@ async def test_files_are_private(tmp_path: Path) -> None:
     assert {each.stat().st_mode & 0o077 for each in [folder, *folder.rglob("*")]} == {0}
 
 
-@pytest.mark.extended
 async def test_writing_sealing_uploading_and_reading_can_overlap(tmp_path: Path) -> None:
     folder, store = tmp_path / "folder", DirectoryStore(root=tmp_path / "store")
     settings = ArchiveSettings(store_every_s=0.001, segment_bytes=200)

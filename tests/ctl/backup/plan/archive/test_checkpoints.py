@@ -92,7 +92,6 @@ def random_round(seed: int) -> tuple[dict[str, Node], tuple[ShardState, ...]]:
     return nodes, shard_states(first, read(list(imports_in(first))))
 
 
-@pytest.mark.extended
 def test_a_valid_round_has_every_key_however_moves_and_reads_interleave() -> None:
     rejected = swaps = 0
     for seed in range(3000):

@@ -40,7 +40,6 @@ def test_records_survive() -> None:
 
 
 @pytest.mark.parametrize("is_sealed", [True, False])
-@pytest.mark.extended
 def test_every_flipped_bit_is_detected(is_sealed: bool) -> None:
     intact = b"".join(frames() if is_sealed else frames()[:-1])
     for offset, bit in product(range(len(intact)), range(8)):
