@@ -11,15 +11,10 @@ CLUSTER_DIR := data/shoal
 CLUSTER := $(CLUSTER_DIR)/cluster.json
 # How many processes run tests side by side: three for each core, since many wait for servers.
 JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3)))
-SHARE ?= 1/1
-# A Unix time after which no more tests begin; empty: none.
-DEADLINE =
-# How many test files to move from the beginning of a run to its end.
-ROTATE =
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick extended threaded slow soak sanitize portable macos peers check format bench figures package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test quick extended threaded slow costs soak sanitize portable macos arm peers check format bench figures package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
@@ -27,9 +22,10 @@ help:
 	@echo "make down         stop that cluster and remove its data"
 	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other;"
 	@echo "                  TESTS=PATH: only those"
-	@echo "make extended     run the costly scenarios that make test leaves out; CI runs both"
+	@echo "make extended     run the costlier tests, which make test leaves out; SHARE=3/4: the third of four shares"
 	@echo "make threaded     run the tests that worker threads can affect, with four in each node; TESTS=tests: all tests"
-	@echo "make slow         only the long tests; SHARE=3/8 runs the third of eight shares, as CI does"
+	@echo "make slow         run the long tests; SHARE as above"
+	@echo "make costs        measure the test files that have changed, for tests/costs.txt; TESTS=PATH: those too"
 	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"
 	@echo "                  test of a whole cluster, and each mixed workload with redis-server, run for an hour"
 	@echo "make sanitize     run the tests of compiled code under ASan, UBSan and ThreadSanitizer (gcc);"
@@ -37,6 +33,7 @@ help:
 	@echo "make portable     run a cluster and the tests of the server on the implementation for systems other than Linux;"
 	@echo "                  TESTS=PATH: only those"
 	@echo "make macos        compile every module for macOS on ARM, and check the types for it (micromamba)"
+	@echo "make arm          build for ARM Linux, and test under qemu beside x86 nodes (Debian on x86-64)"
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
 	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
 	@echo "make format       let ruff format the code"
@@ -120,11 +117,12 @@ down: $(VENV)/installed
 	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster destroy --dir $(CLUSTER_DIR) --yes; \
 	else echo "There is no cluster to remove"; fi
 
-PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10 \
-  $(DEADLINE:%=--deadline=%) $(ROTATE:%=--rotate=%)
+# CI's choices (tests/support/suite/plan.py). CHANGED lists files, with commas between them.
+SELECTION = $(SHARE:%=--share=%) $(THREADED:%=--threaded=%) $(CHANGED:%=--changed=%)
+PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10 $(SELECTION)
 
 # Tests are compiled once, not in every process of every run.
-test extended threaded slow: export PYTHONDONTWRITEBYTECODE =
+test extended threaded slow costs: export PYTHONDONTWRITEBYTECODE =
 
 test: $(VENV)/installed-for-tests
 	@$(BYTECODE)
@@ -135,35 +133,40 @@ quick: test  # scripts may know it by this name
 extended: $(VENV)/installed-for-tests
 	@$(PYTEST_PARALLEL) -m "extended and not slow" $(TESTS)
 
-# Left out: sentinels, which have no workers, tests that choose their own number of workers, and those of start-up, file
-# formats and the cluster bus, which are the main thread's work.
-UNTHREADED := sentinel $(patsubst %,test_%.py,worker_threads workers_without_stops without_the_gil refusals nodes_conf copies crash_rdb \
-  files_of_modules search_files values_travel empty_primary restarted_replica interrupted_moves mixed_cluster \
-  migration_with_redis migration_with_valkey writes_that_peers_lack)
-THREADED := tests/random/test_copies.py tests/random/test_replies.py tests/integration $(UNTHREADED:%=--ignore tests/integration/%)
-
 threaded: export SHOAL_WORKER_THREADS = 4
 threaded: $(VENV)/installed-for-tests
-	@$(PYTEST_PARALLEL) -m "not slow" $(or $(TESTS),$(THREADED))
+	@$(PYTEST_PARALLEL) $(if $(TESTS),-m "not slow" $(TESTS),-m "threaded and not slow" tests/random tests/integration)
 
-# The installations are left to make package.
+# These tests keep a core busy. The installations are left to make package.
+slow costs: JOBS = auto
 slow: $(VENV)/installed-for-tests
-	@$(BIN)/python -m pytest -m slow --slow-share $(SHARE) --ignore tests/shoal/test_installation.py --durations 10
+	@$(PYTEST_PARALLEL) -m slow --ignore tests/shoal/test_installation.py $(TESTS)
+
+# A test that is skipped would seem quick.
+costs: export SHOAL_REQUIRE_PROGRAMS = yes
+costs: $(VENV)/installed-for-tests
+	@files="$$(PYTHONPATH=tests/support $(BIN)/python -m suite.plan unmeasured)$(TESTS:%= %)" && \
+	if [ -z "$$files" ]; then echo "No test file has changed since tests/costs.txt"; \
+	else $(PYTEST_PARALLEL) -p suite.metering --ignore tests/shoal/test_installation.py $$files; fi
 
 # Both files of tests/random send this many.
 soak: export SHOAL_RANDOM_COMMANDS ?= 5000000
+soak: export SHOAL_SOAK_S ?= 600
 soak: export SHOAL_SEED ?= $(shell date +%s)
 soak: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest
 
 sanitize: $(VENV)/installed-for-tests
-	@$(BIN)/python tests/support/sanitized.py $(TESTS)
+	@SELECTION="$(SELECTION)" $(BIN)/python tests/support/sanitized.py $(TESTS)
 
 portable: $(VENV)/installed-for-tests
 	@VENV=$(VENV) JOBS=$(JOBS) .ci/portable $(TESTS)
 
 macos: $(VENV)/installed-for-tests
 	@VENV=$(VENV) .ci/macos
+
+arm: $(VENV)/installed-for-tests
+	@VENV=$(VENV) .ci/arm
 
 # Tests beside these servers are skipped where they are not installed. Versions: those that were tried.
 PEERS := build/peers

@@ -11,7 +11,6 @@ import random
 import signal
 import socket
 import subprocess
-import zlib
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -28,28 +27,11 @@ from programs import lacked, program, skipped_for
 from shoal.testing.forks import HASH_SEEDS, Fork, node_servers
 from waiting import TIMEOUT_S, wait_until
 
-pytest_plugins = ["scheduling"]
-
-# --- a share of the slow tests ---
+pytest_plugins = ["suite.scheduling", "suite.selection"]
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--slow-share",
-        metavar="K/N",
-        help="of the slow tests, run only the Kth of N shares; K counts modulo N",
-    )
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: item.nodeid.startswith("tests/node/"))  # short and busy: they fill the end
-    if share := config.getoption("--slow-share"):
-        chosen, count = map(int, share.split("/"))
-        items[:] = [
-            item
-            for item in items
-            if not item.get_closest_marker("slow") or (zlib.crc32(item.nodeid.encode()) - chosen) % count == 0
-        ]
 
 
 # --- programs of others, and free ports ---

@@ -10,7 +10,7 @@ setup.py builds the instrumented modules into build/sanitized, and rebuilds only
 As a script, this is `make sanitize`: it instruments all modules and runs `RUNS`, `NODE_RUN` and
 `THREAD_RUN`.
 Arguments are for pytest, and replace the tests of each run. SANITIZERS=thread (or address) selects the runs.
-With `--build-only` it runs no tests.
+SELECTION has options of suite/selection.py. A share applies to all extended tests, since they cost more here.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ import pytest
 
 from programs import program
 from shoal.testing.forks import NODE_PYTHON
+from suite.costs import EXTENDED_S
 
 ROOT = Path(__file__).parents[2]
 BUILT = ROOT / "build" / "sanitized"
@@ -175,6 +176,7 @@ def _build(sanitizer: str, modules: Sequence[str]) -> None:
 def _passes(sanitized: Sanitized, python: Path | str, tests: list[str], **variables: str) -> bool:
     command = [python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto"]
     command += ["--max-worker-restart", "0"]  # a new worker would repeat the test, and its report
+    command += [f"--costly={EXTENDED_S}", *os.environ.get("SELECTION", "").split()]
     failed = subprocess.run([*command, *tests], cwd=ROOT, env=os.environ | variables, check=False).returncode
     if reports := sanitized.reports():
         print(reports, flush=True)
@@ -212,10 +214,6 @@ def main(arguments: list[str]) -> int:
     """Fails if a test fails, or if a sanitizer reports anything, even in a process that no test misses."""
     runs = {"address": _address_runs, "thread": _thread_runs}
     names = os.environ.get("SANITIZERS", "").split() or runs
-    if arguments == ["--build-only"]:
-        for name in names:
-            _build(name, ())
-        return 0
     with tempfile.TemporaryDirectory() as directory:
         passed = [each for name in names for each in runs[name](Path(directory), arguments)]
     return 0 if all(passed) else 1

@@ -19,7 +19,7 @@ from whole_cluster.shrinking import shrunk
 from whole_cluster.workloads import WORKLOADS
 
 FIRST_SEED = int(os.environ.get("SHOAL_SEED", "1"))
-SOAK_S = float(os.environ.get("SHOAL_SOAK_S", "600"))
+SOAK_S = float(os.environ.get("SHOAL_SOAK_S", "60"))
 SHRINK_S = float(os.environ.get("SHOAL_SHRINK_S", "120"))
 IN_MEMORY = "/dev/shm"
 

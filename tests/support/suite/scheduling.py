@@ -3,14 +3,10 @@
 By default every process collects all tests, and takes the next file when it is free. That suits long tests.
 With `--fixed-shares` a file's path selects the process, and no other imports or collects it. That suits many
 short tests, where collecting all in each process takes longer than waiting for the last process.
-
-With `--deadline`, tests that have not begun by then are skipped, and the summary counts them.
-`--rotate` begins at another file, so that those are not always the same.
 """
 
 from __future__ import annotations
 
-import time
 import zlib
 from pathlib import Path
 from typing import Any
@@ -20,13 +16,10 @@ import pytest
 # Tests of one file share what they have started. Those of these folders count what they compare, or share a
 # browser.
 TOGETHER = ("tests/compat/", "tests/ctl/dashboard/page/")
-TOO_LATE = "the deadline had passed"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--fixed-shares", action="store_true", help="collect each file in only one process")
-    parser.addoption("--deadline", type=int, metavar="UNIX_TIME", help="begin no test after this time")
-    parser.addoption("--rotate", type=int, default=0, metavar="FILES", help="move this many to the end")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -44,22 +37,6 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Every process collects the files that the command line names."""
     items[:] = [item for item in items if not _is_of_another(item.nodeid, config)]
-    if config.option.rotate:
-        groups = dict.fromkeys(_group(item.nodeid) for item in items)
-        places = {group: (at - config.option.rotate) % len(groups) for at, group in enumerate(groups)}
-        items.sort(key=lambda item: places[_group(item.nodeid)])
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    if (deadline_s := item.config.option.deadline) and time.time() > deadline_s:
-        pytest.skip(TOO_LATE)
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    if late := [each for each in terminalreporter.stats.get("skipped", []) if TOO_LATE in str(each.longrepr)]:
-        text = f"NOT RUN: {len(late)} tests, from {late[0].nodeid} on, because {TOO_LATE}"
-        terminalreporter.write_line(text, red=True)
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -22,8 +22,8 @@ def test_it():
 
 def run(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "xdist.plugin"]
-    command += ["-p", "scheduling", "--numprocesses", "2", "--fixed-shares", *arguments]
-    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parent)}
+    command += ["-p", "suite.scheduling", "--numprocesses", "2", "--fixed-shares", *arguments]
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
     return subprocess.run(
         command, cwd=directory, env=environment, capture_output=True, text=True, check=False
     )
@@ -40,19 +40,6 @@ def test_each_test_runs_once_and_only_named_files_are_imported_twice(tmp_path: P
     assert [name for event, name, _ in events if event == "ran"] == [*found, "test_named"]
     assert [name for event, name, _ in events if event == "imported"] == [*found, "test_named", "test_named"]
     assert len({process for event, _, process in events if event == "ran"}) == 2
-
-
-def test_a_rotation_begins_at_another_file(tmp_path: Path) -> None:
-    for letter in "abc":
-        (tmp_path / f"test_{letter}.py").write_text(RECORDING)
-    assert run(tmp_path, "--numprocesses", "0", "--rotate", "4").returncode == 0
-    events = (line.split() for line in (tmp_path / "events").read_text().splitlines())
-    assert [name for event, name, _ in events if event == "ran"] == ["test_b", "test_c", "test_a"]
-
-
-def test_tests_after_the_deadline_are_counted(tmp_path: Path) -> None:
-    (tmp_path / "test_a.py").write_text(RECORDING)
-    assert "NOT RUN: 1 tests, from test_a.py::test_it" in run(tmp_path, "--deadline", "1").stdout
 
 
 @pytest.mark.parametrize(

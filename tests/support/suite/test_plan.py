@@ -1,0 +1,104 @@
+"""A commit's run fits its budget, and the runs of all commits together have every test of every lane."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from programs import program
+from suite import costs
+from suite.plan import BUDGET_S, LANES, ROOT, SHARE_COUNTS, VARIANTS, describe, plan
+
+TABLE = costs.read(ROOT)
+QUICK_BUDGET_S = 200  # two minutes of two cores, less the time to collect the tests
+COMMITS = range(256)
+
+
+def test_the_table_is_within_its_budgets() -> None:
+    """If this fails, new tests must replace old ones, or share more."""
+    assert sum(file.quick_s for file in TABLE.values()) <= QUICK_BUDGET_S
+    for commit in range(len(VARIANTS)):
+        chosen = plan(commit, [], TABLE)
+        assert chosen.share_count == SHARE_COUNTS[0]
+        assert chosen.cost_s(TABLE) <= BUDGET_S
+
+
+def test_the_commits_together_run_every_share_of_every_lane() -> None:
+    lines = {line for commit in COMMITS for line in plan(commit, [], {}).lanes()}
+    shares = {"slow": 32, "asan": 8}
+    assert lines == {
+        *("check", "up", "test", *VARIANTS),
+        *(f"{lane} SHARE={at + 1}/{count}" for lane, count in shares.items() for at in range(count)),
+        *(f"extended SHARE={at + 1}/4 THREADED={half}/2" for at in range(4) for half in (1, 2)),
+    }
+
+
+def test_a_lane_is_run_whole_or_named_as_deferred() -> None:
+    chosen = plan(0, [], {})
+    whole = [line for line in chosen.lanes() if "SHARE" not in line]
+    assert sorted([*whole, *chosen.deferred()]) == sorted(LANES)
+
+
+def test_the_script_and_the_nightly_workflow_have_every_lane() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
+    assert workflow["jobs"]["lanes"]["strategy"]["matrix"]["lane"] == list(LANES)
+    script = (ROOT / ".ci/run").read_text()
+    assert " | ".join(LANES) in script
+    assert set(LANES) <= set(" | ".join(re.findall(r"(?m)^    ([a-z| ]+)\) ", script)).split(" | "))
+
+
+@pytest.mark.parametrize(
+    ("path", "variant"),
+    [
+        ("tools/build/effort.py", "fresh"),
+        ("node/base/platform.h", "portable"),
+        ("node/workers/slot_locks.pyx", "tsan"),
+        ("tests/shoal/test_installation.py", "package"),
+    ],
+)
+def test_a_change_calls_for_its_variant(path: str, variant: str) -> None:
+    assert all(variant in plan(commit, [path], {}).variants for commit in range(len(VARIANTS)))
+
+
+def test_the_inputs_of_variants_exist() -> None:
+    assert [each for v in VARIANTS.values() for each in v.inputs if not any(ROOT.glob(each))] == []
+
+
+def test_shares_shrink_to_make_room_for_changed_tests() -> None:
+    table = {f"tests/x/test_{at}.py": costs.FileCosts(0, {"test": 600.0}) for at in range(8)}
+    assert plan(0, [], table).share_count == 4
+    chosen = plan(0, ["tests/x/test_0.py", "tests/x/test_1.py"], table)
+    assert chosen.share_count > 4
+    assert chosen.cost_s(table) <= BUDGET_S
+    assert plan(0, table, table).changed_tests == tuple(table)
+
+
+def test_changes_count_from_the_recording_before_head_or_from_a_given_base(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    git = [program("git"), "-C", tmp_path, "-c", "user.name=Test", "-c", "user.email=test@example.com"]
+    subprocess.run([*git, "init", "--quiet"], check=True)
+    (tmp_path / "tests/x").mkdir(parents=True)
+
+    def commit(name: str, *, measured: bool) -> None:
+        (tmp_path / f"tests/x/{name}.py").touch()
+        if measured:
+            costs.write(tmp_path, {f"tests/x/{name}.py": costs.FileCosts()})
+        subprocess.run([*git, "add", "."], check=True)
+        subprocess.run([*git, "commit", "--quiet", "--no-gpg-sign", "--message", name], check=True)
+
+    def changed() -> list[str]:
+        return re.findall(r"test_(\w)", next(line for line in describe(tmp_path) if "extended" in line))
+
+    monkeypatch.delenv("SHOAL_BASE", raising=False)
+    commit("test_a", measured=True)
+    commit("test_b", measured=False)
+    commit("test_c", measured=True)
+    (tmp_path / "tests/x/test_d.py").touch()
+    assert changed() == ["b", "c", "d"]
+    monkeypatch.setenv("SHOAL_BASE", "HEAD^")
+    assert changed() == ["c", "d"]
