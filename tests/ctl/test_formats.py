@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import shlex
 import shutil
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,12 +15,17 @@ from redis import Redis
 
 from ctl.autopilot.plan.spec_file import parse_spec
 from ctl.backup.execute.files import read_manifest, verify
+from ctl.backup.plan.selection import EVERYTHING
 from ctl.commands.apply import read_plan
 from ctl.drill.execute.history_file import read_history
 from ctl.execute import journal
 from ctl.execute.local import cluster as local
+from ctl.execute.local.baseline import read_baseline
 from ctl.execute.rdb import Cutter, Entry, Item, Library
+from ctl.importing.execute.journal import ImportJournal
 from ctl.plan.change import Change
+from ctl.snapshot import Address
+from ctl.sources.plan.origin import DataSource
 
 FORMATS = Path(__file__).parents[1] / "fixtures" / "formats"
 FOLDERS = sorted(path.parent for path in FORMATS.glob("*/answers.json"))
@@ -53,6 +60,45 @@ def test_an_unfinished_change_can_be_resumed(folder: Path) -> None:
     reopened = journal.Journal.reopen(found)
     reopened.done(0)
     reopened.close()
+
+
+def test_a_journal_keeps_what_a_key_by_key_move_has_sent() -> None:
+    (path,) = (FORMATS / "60e8489d/cluster/ctl-journal").iterdir()
+    found = journal.read(path)
+    assert found is not None
+    assert not found.atomic
+    assert [bool(group.counts and group.sample) for group in found.sent] == [True, True]
+    assert set(found.leftovers.clean) == {9631, 9669}
+
+
+def test_a_journal_keeps_the_users_and_settings_of_a_restarted_node() -> None:
+    found = journal.read(FORMATS / "60e8489d/upgrade.journal")
+    assert found is not None
+    assert (found.change.verb, len(found.change.steps), found.begun) == ("upgrade", 3, {0})
+    assert list(found.users[0].own) == ["default"]
+    assert found.settings[0].values["min-replicas-to-acknowledge"] == "1"
+
+
+def test_a_live_import_finds_its_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shutil.copytree(FORMATS / "60e8489d/import", tmp_path / "shoal")
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    source = Address("127.0.0.1", 11290)
+    seats = read_plan(FORMATS / "60e8489d/plan.json").roster.seats
+    target: Any = SimpleNamespace(members=[SimpleNamespace(node_id=s.node) for s in seats], primaries=[])
+    found = ImportJournal(DataSource("", source, (source,)), target, EVERYTHING)
+    assert found.keys == {0: {b"kept", b"followed"}}
+    assert found.doubtful(found.keys) == {}
+    assert found.deleted_among(0, {b"kept", b"deleted"}) == {b"deleted"}
+    assert found.definitions == {(b"FT.DICTDEL", b"imported", b"word")}
+    assert list(found.users()) == ["app"]
+    assert [history.node for history in found.histories()] == [str(source)]
+
+
+def test_a_baseline_shows_the_edits_of_a_nodes_file() -> None:
+    conf = FORMATS / "60e8489d/durable/11300/node.conf"
+    baseline = read_baseline(conf.parent, conf)
+    assert baseline is not None
+    assert baseline.edits(conf.read_text()) == {"dir", "logfile"}, "its paths were replaced"
 
 
 def test_a_plan_can_be_applied(folder: Path) -> None:
@@ -91,9 +137,24 @@ def test_an_archive_can_be_restored(
             assert client.execute_command("FT._LIST") == ([b"books"] if commit == "e2f0ad68" else [])
 
 
-def test_the_autopilots_file_declares_the_same_shape() -> None:
-    spec = parse_spec((FORMATS / "e2f0ad68/autopilot.toml").read_bytes(), "autopilot.toml")
-    assert (spec.shards, spec.replicas, spec.grace_period_s, spec.rebalance) == (1, 1, 90, "memory")
+def test_an_archive_can_be_restored_from_its_store(
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path
+) -> None:
+    archive, port = str(shutil.copytree(FORMATS / "60e8489d/archive", tmp_path / "archive")), free_run(1)
+    store = ("--fetch-with", f'cp {shlex.quote(str(FORMATS))}/60e8489d/store/"$BACKUP_NAME" "$BACKUP_FILE"')
+    assert ctl.json("backup", "--verify", archive, *store)["changes"]["verified"]
+    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port))
+    (tmp_path / "empty").mkdir()
+    ctl("restore", str(tmp_path / "empty"), "--at", "latest", *store, "--yes")
+    with Redis(port=port) as client:
+        assert (client.dbsize(), client.get("a"), client.get("b")) == (2, b"012", b"012")
+        assert client.execute_command("FT._LIST") == [b"books"]
+
+
+@pytest.mark.parametrize(("commit", "grace_s"), [("e2f0ad68", 90), ("60e8489d", 120)])
+def test_the_autopilots_file_declares_the_same_shape(commit: str, grace_s: int) -> None:
+    spec = parse_spec((FORMATS / commit / "autopilot.toml").read_bytes(), "autopilot.toml")
+    assert (spec.shards, spec.replicas, spec.grace_period_s, spec.rebalance) == (1, 1, grace_s, "memory")
     assert [[each.port for each in some] for some in (spec.nodes, spec.witnesses)] == [
         [11300, 11301],
         [11302],
