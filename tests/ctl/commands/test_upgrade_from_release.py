@@ -1,4 +1,4 @@
-"""A real cluster of the last release is upgraded under load, as docs/upgrading.md says."""
+"""A real cluster of an earlier release is upgraded under load, as docs/upgrading.md says."""
 
 from __future__ import annotations
 
@@ -30,7 +30,13 @@ pytestmark = pytest.mark.slow
 PACE_S = 0.02  # between the writes of one client
 
 # Each takes minutes to build, so the others are tested only where they have been built.
-COMMITS = ["e2f0ad68", *[commit for commit in ("868e9538", "01c99a7d") if (BUILDS / commit).exists()]]
+COMMITS = ["60e8489d", "e2f0ad68", *[each for each in ("868e9538", "01c99a7d") if (BUILDS / each).exists()]]
+# These create a durable cluster without voters, and so without records.
+WITHOUT_VOTERS = ("e2f0ad68", "868e9538")
+CASES = [
+    *itertools.product(COMMITS, ("ordinary", "durable")),
+    *((commit, "durable with voters") for commit in COMMITS if commit in WITHOUT_VOTERS),
+]
 
 
 class Installation:
@@ -97,8 +103,7 @@ def assert_kept(proxy_port: int, acknowledged: dict[str, list[int]]) -> None:
         assert client.ft("numbers").search("*").total == client.dbsize()
 
 
-@pytest.mark.parametrize("commit", COMMITS)
-@pytest.mark.parametrize("mode", ["ordinary", "durable", "durable with voters"])
+@pytest.mark.parametrize(("commit", "mode"), CASES)
 def test_every_acknowledged_write_is_kept(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, commit: str, mode: str
 ) -> None:
@@ -121,7 +126,8 @@ def test_every_acknowledged_write_is_kept(
         else:
             installation.install(ROOT)
         assert "6 nodes run another version" in " ".join(ctl("start").split()), "as in make up"
-        assert f"Changelog {SHOAL_VERSION}: " in ctl("upgrade", "--dry-run")
+        plan = ctl("upgrade", "--dry-run")
+        assert ("Changelog 0.12.0: " in plan) == (commit != "60e8489d"), "only entries of later versions"
         upgraded = installation.ctl(home, "upgrade", "--yes")["upgraded"]
         assert "no-record" not in ctl("check", "--json", status=None)
     assert [node["after"] for node in upgraded] == [f"shoal {SHOAL_VERSION}"] * 6
