@@ -28,7 +28,7 @@ from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
 from ctl.execute.fleet import Credentials, Fleet, allow_connections, as_ctl_errors
 from ctl.execute.gather import gather
 from ctl.execute.local.cluster import LocalCluster, load, require_original
-from ctl.execute.tls import TlsOptions
+from ctl.execute.tls import TlsOptions, require_pair
 from ctl.plan.clusters import clusters_in
 from ctl.render.console import say
 from ctl.render.program_name import ADDRESSES, as_typed, for_this_cluster
@@ -262,9 +262,9 @@ def tls_options(on: bool) -> TlsOptions | None:
     if not on:
         return None
     given = {name: value for name, value in click.get_current_context().meta[TLS].items() if name != "on"}
-    if bool(given["certificate"]) != bool(given["key"]):
-        raise UsageError("--cert and --key must be given together", "A certificate needs its key.")
-    return TlsOptions(**given)
+    options = TlsOptions(**given)
+    require_pair(options)
+    return options
 
 
 def target_options(function: Decorated, *, key_option: str = "--key") -> Decorated:

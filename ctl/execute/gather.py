@@ -14,6 +14,7 @@ import trio
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import Fleet, concurrently
 from ctl.execute.steady_time import steady_ms
+from ctl.execute.tls import CLUSTER, Side, tls_hint
 from ctl.pin import Answer
 from ctl.plan.clusters import clusters_in
 from ctl.snapshot import (
@@ -357,13 +358,10 @@ def hint_for(reason: str, program: str = "ctl cluster") -> str:
         return "It has no password: leave --password out, unset SHOAL_PASSWORD, and put none in a URL."
     if reason == "connection refused":
         return f"Is it running? `{program} start` starts the nodes of a local cluster."
-    if reason.startswith("TLS handshake failed"):
-        return "--cacert names the CA to trust, --sni the name to check; --tls is only for TLS ports."
-    if "alert" in reason and "certificate" in reason:
-        return "Give a certificate that it accepts: --cert and --key."
+    side = CLUSTER if program == "ctl cluster" else Side("server")
     if reason == "closed the connection":
-        return "Is this its TLS port? Then give --tls."
-    return HINTS.get(reason.partition(" ")[0], "")
+        return f"Is this the {side.name}'s TLS port? Then give --tls."
+    return tls_hint(reason, side) or HINTS.get(reason.partition(" ")[0], "")
 
 
 def _first_sentence(text: str) -> str:

@@ -13,11 +13,23 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from ctl.errors import CtlError, UsageError
 from node.resp.client import TlsClient, reason_of
 
 HANDSHAKE_TURNS = 3
+UNVERIFIED = "certificate verify failed"
+
+
+class Side(NamedTuple):
+    """What messages call the servers that ctl connects to, and how the names of their TLS options start."""
+
+    name: str
+    prefix: str = "--"
+
+
+CLUSTER = Side("cluster")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +47,32 @@ class TlsOptions:
     insecure: bool = False
 
 
-def tls_client(options: TlsOptions) -> TlsClient:
+def require_pair(options: TlsOptions, side: Side = CLUSTER) -> None:
+    """Raises UsageError for a certificate without a key, or the reverse."""
+    if bool(options.certificate) != bool(options.key):
+        raise UsageError(
+            f"{side.prefix}cert and {side.prefix}key must be given together", "A certificate needs its key."
+        )
+
+
+def tls_hint(reason: str, side: Side, *, offers_system: bool = False) -> str:
+    """The option that mends a connection which has failed for this reason; empty if TLS is not the cause."""
+    name, prefix = side
+    if UNVERIFIED in reason:
+        if "mismatch" in reason:
+            return f"Give the name in the {name}'s certificate with {prefix}sni."
+        if "has expired" in reason or "not yet valid" in reason:
+            return f"Renew the {name}'s certificate, or check the clock. {prefix}insecure skips all checks."
+        public = f", or {prefix}cacert system for a public one" if offers_system else ""
+        return f"Give the {name}'s CA with {prefix}cacert FILE{public}."
+    if re.search("alert (.*certificate|unknown ca|handshake failure)", reason):
+        return f"Give a client certificate that the {name} accepts: {prefix}cert and {prefix}key."
+    if "TLS handshake failed" in reason:
+        return f"If the {name} has no TLS there, leave {prefix}tls and its options out, and any rediss URL."
+    return ""
+
+
+def tls_client(options: TlsOptions, side: Side = CLUSTER) -> TlsClient:
     """Builds the TLS client. Raises UsageError for unusable files."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if options.insecure:
@@ -49,7 +86,7 @@ def tls_client(options: TlsOptions) -> TlsClient:
         except OSError as bad:
             raise UsageError(
                 f"cannot use the CA certificates in {authorities}: {reason_of(bad)}",
-                "--cacert takes PEM files.",
+                f"{side.prefix}cacert takes PEM files.",
             ) from None
     else:
         context.load_default_certs()
@@ -60,7 +97,7 @@ def tls_client(options: TlsOptions) -> TlsClient:
         except OSError as bad:
             raise UsageError(
                 f"cannot use {options.certificate} with key {options.key}: {reason_of(bad)}",
-                "--cert and --key take PEM files; the key must not have a passphrase.",
+                f"{side.prefix}cert and {side.prefix}key take PEM files; the key must not have a passphrase.",
             ) from None
     return TlsClient(context, options.name)
 

@@ -11,20 +11,57 @@ import click
 
 from ctl.backup.commands.selection import selection_options
 from ctl.commands.addresses import address
-from ctl.commands.common import option_or_url, tls_options
+from ctl.commands.common import is_typed, option_or_url, tls_options
 from ctl.errors import UsageError
 from ctl.execute.fleet import Credentials
+from ctl.execute.tls import TlsOptions, require_pair, tls_client
 from ctl.snapshot import Address
+from ctl.sources.execute.hints import SOURCE
 from ctl.urls import Url, resembles_url
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_OPTIONS = (
-    click.option("--source-user", envvar="SHOAL_SOURCE_USER", show_envvar=True, help="User at the source."),
+SYSTEM = "system"
+"""In place of a file of CA certificates, the system's trust store; as in PostgreSQL's `sslrootcert`."""
+_FILE = click.Path(exists=True, dir_okay=False)
+_OWN_TLS = ("cacert", "cacertdir", "cert", "key", "sni", "insecure")
+
+
+def _authorities(text: str) -> str:
+    if text != SYSTEM and not os.path.isfile(text):
+        raise click.BadParameter(f"{text!r} is neither a file nor `{SYSTEM}`")
+    return text
+
+
+def _option(name: str, help_text: str, **more: Any) -> Callable[[F], F]:
+    variable = f"SHOAL_SOURCE_{name.upper()}"
+    return click.option(f"--source-{name}", envvar=variable, show_envvar=True, help=help_text, **more)
+
+
+_OPTIONS: tuple[Callable[[Any], Any], ...] = (
+    _option("user", "User at the source."),
+    _option("password", "Password at the source."),
     click.option(
-        "--source-password", envvar="SHOAL_SOURCE_PASSWORD", show_envvar=True, help="Password at the source."
+        "--source-tls",
+        is_flag=True,
+        help="Use TLS to the source; rediss:// and the next six options imply it. Without any of those six, "
+        "the source shares --cacert, --cert, --sni and the like with the cluster.",
     ),
-    click.option("--source-tls", is_flag=True, help="Use TLS to the source, with the files given for --tls."),
+    _option(
+        "cacert",
+        f"File of CA certificates to trust at the source, or `{SYSTEM}` for the system's.",
+        type=_authorities,
+        metavar=f"FILE|{SYSTEM}",
+    ),
+    _option(
+        "cacertdir",
+        "Directory of CA certificates to trust at the source.",
+        type=click.Path(exists=True, file_okay=False),
+    ),
+    _option("cert", "Client certificate for the source.", type=_FILE),
+    _option("key", "The key of --source-cert.", type=_FILE),
+    _option("sni", "Name to verify in the source's certificates, instead of its host."),
+    _option("insecure", "Do not verify the source's certificates.", is_flag=True),
     click.option(
         "--format",
         "file_format",
@@ -42,7 +79,34 @@ def source_options(function: F) -> F:
 
 
 def source_credentials(options: dict[str, Any]) -> Credentials:
-    return Credentials(options["source_user"], options["source_password"], tls_options(options["source_tls"]))
+    """Raises UsageError for TLS options that cannot be used."""
+    return Credentials(options["source_user"], options["source_password"], _source_tls(options))
+
+
+def _source_tls(options: dict[str, Any]) -> TlsOptions | None:
+    """The source has either its own options or the cluster's. A mix would send it the cluster's name or
+    certificate, or let --insecure turn off the check that --source-cacert asks for.
+    """
+    if not options["source_tls"] and not any(is_typed(f"source_{name}") for name in _OWN_TLS):
+        return None
+    given = {name: options[f"source_{name}"] for name in _OWN_TLS}
+    if not any(given.values()):
+        return tls_options(on=True)
+    own = TlsOptions(
+        ca_file=None if given["cacert"] == SYSTEM else _absolute(given["cacert"]),
+        ca_directory=_absolute(given["cacertdir"]),
+        certificate=_absolute(given["cert"]),
+        key=_absolute(given["key"]),
+        name=given["sni"],
+        insecure=given["insecure"],
+    )
+    require_pair(own, SOURCE)
+    tls_client(own, SOURCE)  # a fleet would blame the cluster's options for an unusable file
+    return own
+
+
+def _absolute(path: str | None) -> str | None:
+    return path and str(Path(path).absolute())
 
 
 def without_url(source: str, options: dict[str, Any]) -> tuple[str, dict[str, Any]]:

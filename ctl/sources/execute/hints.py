@@ -8,8 +8,10 @@ from contextlib import contextmanager
 from ctl.errors import CtlError
 from ctl.execute.fleet import Credentials
 from ctl.execute.gather import NO_PASSWORD
+from ctl.execute.tls import Side, TlsOptions, tls_hint
 from ctl.snapshot import Address
 
+SOURCE = Side("source", "--source-")
 SOURCE_HINTS = {
     "NOAUTH": "Give --source-password (and --source-user), or set SHOAL_SOURCE_PASSWORD.",
     "WRONGPASS": "Check --source-user and --source-password (or SHOAL_SOURCE_USER, SHOAL_SOURCE_PASSWORD).",
@@ -17,10 +19,17 @@ SOURCE_HINTS = {
     "connection refused": "Check the source's address, and that it is running.",
 }
 """Hints, keyed by a substring of the error's text."""
-SOURCE_TLS_HINTS = {"no answer": "Check the address. If this is not a TLS port, leave --source-tls out."}
+# With TLS 1.3, a server checks the client after the handshake, and its alert may be lost when it hangs up.
+_HUNG_UP = ("closed the connection", "connection reset", "broken pipe")
+SOURCE_TLS_HINTS = {
+    "no answer": "Check the source's address. If this is not a TLS port, leave --source-tls out.",
+    **dict.fromkeys(
+        _HUNG_UP, "If the source wants a client certificate, give --source-cert and --source-key."
+    ),
+}
 SOURCE_PLAIN_HINTS = {
-    "no answer": "Check the source's address, and that no firewall is in the way.",
-    "closed the connection": "If this is the source's TLS port, give --source-tls.",
+    "no answer": "Check the source's address and firewall. If this is its TLS port, give --source-tls.",
+    **dict.fromkeys(_HUNG_UP, "Is this the source's TLS port? Then give --source-tls."),
 }
 
 
@@ -40,6 +49,12 @@ def at_source(credentials: Credentials) -> Iterator[None]:
     try:
         yield
     except CtlError as error:
-        hints = SOURCE_HINTS | (SOURCE_TLS_HINTS if credentials.tls else SOURCE_PLAIN_HINTS)
-        error.hint = next((hint for sign, hint in hints.items() if sign in error.text), error.hint)
+        error.hint = _hint_for(error.text, credentials.tls) or error.hint
         raise
+
+
+def _hint_for(text: str, tls: TlsOptions | None) -> str:
+    has_authority = tls is not None and bool(tls.ca_file or tls.ca_directory)
+    hints = SOURCE_HINTS | (SOURCE_TLS_HINTS if tls else SOURCE_PLAIN_HINTS)
+    known = (hint for sign, hint in hints.items() if sign in text)
+    return tls_hint(text, SOURCE, offers_system=has_authority) or next(known, "")

@@ -13,11 +13,12 @@ import trio
 
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.fleet import PASSING_ERRORS, Fleet, concurrently
-from ctl.execute.gather import ask, gather, hint_for, past_proxy, refused
+from ctl.execute.gather import ask, gather, hint_for, past_proxy, refused, some_are_silent
 from ctl.execute.redirects import REDIRECTS
 from ctl.execute.routes import SlotRouter
 from ctl.execute.scan import Cursor, Scan
 from ctl.execute.steady_time import steady_ms
+from ctl.execute.tls import UNVERIFIED
 from ctl.plan.capacity import exempts_buffers
 from ctl.snapshot import Address, ClusterSnapshot, parse_info, server_name
 from ctl.sources.execute.clocks import AGREEING_MS
@@ -269,7 +270,12 @@ async def open_server(fleet: Fleet, node: Address, timeout_s: float) -> ServerRe
 
 
 async def open_cluster(fleet: Fleet, seeds: Iterable[Address], timeout_s: float) -> ClusterReader:
-    cluster = ClusterReader(fleet, await gather(fleet, seeds), timeout_s)
+    snapshot = await gather(fleet, seeds)
+    # The reader would wait for these primaries, as for any that does not answer.
+    untrusted = {m.address: m.reason for m in snapshot.slot_owners if m.address and UNVERIFIED in m.reason}
+    if untrusted:
+        raise some_are_silent(untrusted)
+    cluster = ClusterReader(fleet, snapshot, timeout_s)
     await cluster.open()
     return cluster
 
