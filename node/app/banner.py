@@ -96,8 +96,8 @@ def say_warnings(log: Log, config: Config) -> None:
     if limit_bytes and not 0 < config[MAXMEMORY] < limit_bytes:
         log.warning(
             f"WARNING: This container is limited to {human(limit_bytes)} of memory, and maxmemory is not set "
-            "below that. At the limit the kernel kills the node: no key is evicted and nothing is saved. "
-            "Set maxmemory 80%, or less in a container below 1 GB (docs/memory.md)."
+            "below that. At the limit the kernel kills or stalls the node: no key is evicted and nothing is "
+            "saved. Set maxmemory 80%, or less in a container below 1 GB (docs/memory.md)."
         )
 
 

@@ -4,20 +4,25 @@
 That is checked before starting something that needs a lot. A failing allocation is no guide: the kernel
 promises more memory than it has, and kills a process that uses it.
 
-A container's limit is that of a cgroup, version 1 or 2. It may be set on our own cgroup or on any above it
-(a systemd slice, a Kubernetes pod), so the lowest counts.
+A container's limit is the lowest of all cgroups that contain us. That includes memory.high, above which the
+kernel stalls a process instead of killing it. Swap does not count.
+
+What the kernel can reclaim counts as free, as in MemAvailable: the pages on its file lists, and reclaimable slab.
+The counters `file` and `cache` would also include tmpfs, shared memory and locked pages, which stay.
+
+Source: the kernel's admin-guide/cgroup-v2.rst and cgroup-v1/memory.rst.
 """
 
 import os
 
 from libc.stdint cimport INT64_MAX, int64_t
-from libc.stdio cimport FILE, fclose, fgets, fopen, snprintf
+from libc.stdio cimport FILE, fclose, fgets
 from libc.stdlib cimport strtoll
-from libc.string cimport strcspn, strlen, strncmp, strrchr, strstr
+from libc.string cimport strchr, strcspn, strncmp
 from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
-from posix.unistd cimport F_OK, access
 
 from node.base.atomics cimport peek_size, poke_size
+from node.base.cgroups cimport Cgroup, find_own, move_to_parent, opened
 from node.base.clock cimport now_ns
 
 cdef enum:
@@ -26,16 +31,16 @@ cdef enum:
     CREDIT_MIN_BYTES = 256 << 10
     CREDIT_MAX_BYTES = 64 << 20
     CREDIT_US = 10_000  # unchecked allocations take less than the headroom in this time
-    PATH_BYTES = 1024
     LINE_BYTES = 256
 
 
-cdef struct Hierarchy:  # the names that differ between the versions of cgroups
-    const char* mount
-    const char* marker  # precedes our cgroup's path in /proc/self/cgroup
+cdef struct Hierarchy:  # the names that differ between the versions of cgroups; NULL: it has none
+    const char* controller
     const char* limit_file
+    const char* throttle_file
     const char* usage_file
-    const char* cache_label  # in memory.stat
+    const char* inherited_label  # in memory.stat: the lowest limit, also of parents that a container cannot see
+    const char* reclaimable_labels  # in memory.stat
 
 
 cdef struct Room:  # INT64_MAX: no limit
@@ -43,9 +48,21 @@ cdef struct Room:  # INT64_MAX: no limit
 
 
 cdef Hierarchy VERSION_1 = Hierarchy(
-    b"/sys/fs/cgroup/memory", b":memory:", b"/memory.limit_in_bytes", b"/memory.usage_in_bytes", b"total_cache "
+    controller=b"memory",
+    limit_file=b"/memory.limit_in_bytes",
+    throttle_file=NULL,
+    usage_file=b"/memory.usage_in_bytes",
+    inherited_label=b"hierarchical_memory_limit",
+    reclaimable_labels=b"total_active_file total_inactive_file",
 )
-cdef Hierarchy VERSION_2 = Hierarchy(b"/sys/fs/cgroup", b"0::", b"/memory.max", b"/memory.current", b"file ")
+cdef Hierarchy VERSION_2 = Hierarchy(
+    controller=b"",
+    limit_file=b"/memory.max",
+    throttle_file=b"/memory.high",
+    usage_file=b"/memory.current",
+    inherited_label=NULL,
+    reclaimable_labels=b"active_file inactive_file slab_reclaimable",
+)
 cdef int64_t UNLIMITED_BYTES = 1LL << 62  # version 1 shows "no limit" as a number above this
 
 cdef size_t _credit_bytes = 0, _credited_at_us = 0
@@ -124,74 +141,60 @@ cdef Room _room(const char* root) noexcept nogil:
 
 cdef void _narrow_to_hierarchy(Room* room, const char* root, const Hierarchy* names) noexcept nogil:
     """Visits our cgroup and each one above it."""
-    cdef char[PATH_BYTES] line, folder
-    cdef const char* path = _own_cgroup(root, names.marker, line)
-    cdef size_t mount_size = strlen(root) + strlen(names.mount)
-    cdef char* slash
-    # A container without a cgroup namespace is told the host's path, but only its own subtree is mounted.
-    while True:
-        if snprintf(folder, PATH_BYTES, b"%s%s%s", root, names.mount, path) >= PATH_BYTES:
-            return
-        if not access(folder, F_OK):
-            break
-        if not path[0]:
-            return
-        path += 1 + strcspn(path + 1, b"/")  # drops its first folder
-    while True:
-        _narrow_to_cgroup(room, folder, names)
-        slash = strrchr(&folder[mount_size], c"/")
-        if slash == NULL:
-            return
-        slash[0] = 0
-
-
-cdef const char* _own_cgroup(const char* root, const char* marker, char* line) noexcept nogil:
-    """Our cgroup's path, stored in `line` (PATH_BYTES); empty if it is unknown."""
-    cdef char* path = NULL
-    cdef FILE* file = _opened(root, b"/proc/self/cgroup")
-    if file != NULL:
-        while path == NULL and fgets(line, PATH_BYTES, file) != NULL:
-            path = strstr(line, marker)
-        fclose(file)
-    if path == NULL:
-        line[0] = 0
-        return line
-    path += strlen(marker)
-    path[strcspn(path, b"\n")] = 0
-    return path
-
-
-cdef void _narrow_to_cgroup(Room* room, const char* folder, const Hierarchy* names) noexcept nogil:
-    """Cached files can be evicted, so they count as free."""
-    cdef int64_t limit = _figure(folder, names.limit_file, b""), used, cached
-    if not 0 <= limit < UNLIMITED_BYTES:
+    cdef Cgroup cgroup
+    cdef int64_t inherited = INT64_MAX
+    if not find_own(&cgroup, root, names.controller):
         return
+    if names.inherited_label != NULL:
+        inherited = _limit(cgroup.folder, b"/memory.stat", names.inherited_label)
+    _narrow_to_cgroup(room, cgroup.folder, names, inherited)
+    while move_to_parent(&cgroup):
+        _narrow_to_cgroup(room, cgroup.folder, names, INT64_MAX)
+
+
+cdef void _narrow_to_cgroup(Room* room, const char* folder, const Hierarchy* names, int64_t inherited) noexcept nogil:
+    cdef int64_t limit = min(inherited, _limit(folder, names.limit_file, b"")), used
+    if names.throttle_file != NULL:
+        limit = min(limit, _limit(folder, names.throttle_file, b""))
+    if limit == INT64_MAX:
+        return
+    used = _figure(folder, names.usage_file, b"") - max(0, _figure(folder, b"/memory.stat", names.reclaimable_labels))
     room.limit_bytes = min(room.limit_bytes, limit)
-    used, cached = _figure(folder, names.usage_file, b""), _figure(folder, b"/memory.stat", names.cache_label)
-    if used >= 0 and cached >= 0:
-        room.free_bytes = min(room.free_bytes, max(1, limit - max(0, used - cached)))
+    room.free_bytes = min(room.free_bytes, max(1, limit - max(0, used)))
 
 
-cdef FILE* _opened(const char* folder, const char* name) noexcept nogil:
-    """Opens a file for reading. `name` starts with a slash. NULL if the file cannot be read."""
-    cdef char[PATH_BYTES] path
-    if snprintf(path, PATH_BYTES, b"%s%s", folder, name) >= PATH_BYTES:
-        return NULL
-    return fopen(path, b"re")
+cdef int64_t _limit(const char* folder, const char* name, const char* label) noexcept nogil:
+    """INT64_MAX if there is none."""
+    cdef int64_t limit = _figure(folder, name, label)
+    return limit if 0 <= limit < UNLIMITED_BYTES else INT64_MAX
 
 
-cdef int64_t _figure(const char* folder, const char* name, const char* label) noexcept nogil:
-    """The number in the first line of a file that starts with `label`; -1 if there is none."""
+cdef int64_t _figure(const char* folder, const char* name, const char* labels) noexcept nogil:
+    """The sum of a file's numbers that have one of `labels`, which spaces separate; -1 if there is none.
+
+    The empty label is that of a number which stands alone.
+    """
     cdef char[LINE_BYTES] line
-    cdef char* number = &line[strlen(label)]
-    cdef char* end = number
-    cdef int64_t figure = -1
-    cdef FILE* file = _opened(folder, name)
+    cdef char* number
+    cdef char* end
+    cdef int64_t figure, total = -1
+    cdef FILE* file = opened(folder, name)
     if file == NULL:
         return -1
     while fgets(line, LINE_BYTES, file) != NULL:
-        if not strncmp(line, label, strlen(label)):
+        number = strchr(line, c" ") if labels[0] else line
+        if number != NULL and _is_among(line, number - line, labels):
             figure = strtoll(number, &end, 10)
-            break
+            if end != number:
+                total = max(0, total) + figure
     fclose(file)
-    return -1 if end == number else figure
+    return total
+
+
+cdef bint _is_among(const char* label, size_t size, const char* labels) noexcept nogil:
+    while strcspn(labels, b" ") != size or strncmp(labels, label, size):
+        labels = strchr(labels, c" ")
+        if labels == NULL:
+            return False
+        labels += 1
+    return True

@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import math
+import os
 from pathlib import Path
 
+from node.base import cgroups
 from node.base.platform import processor_count
 
-_HIERARCHIES = (
-    ("sys/fs/cgroup", "", ("cpu.max",)),
-    ("sys/fs/cgroup/cpu", "cpu", ("cpu.cfs_quota_us", "cpu.cfs_period_us")),
-)
-"""For both versions of cgroups: the mount, the controller, and the files with the quota and its period."""
+_QUOTA_FILES = {b"": ("cpu.max",), b"cpu": ("cpu.cfs_quota_us", "cpu.cfs_period_us")}
+"""The files with the quota and its period, by the controller of each version of cgroups."""
 
 
 def usable_processors(root: Path = Path("/")) -> int:
     """Counts the processors of the affinity mask, or fewer if a cgroup has a quota."""
     count = processor_count()
-    for line in _read(root / "proc/self/cgroup").splitlines():
-        _, controllers, path = line.split(":", 2)
-        for mount, controller, names in _HIERARCHIES:
-            if controller in controllers.split(","):
-                for cgroup in (Path(path), *Path(path).parents):
-                    folder = root / mount / cgroup.relative_to("/")
-                    count = min(count, _quota(" ".join(_read(folder / name) for name in names), count))
+    for controller, names in _QUOTA_FILES.items():
+        for folder in map(os.fsdecode, cgroups.folders(bytes(root), controller)):
+            count = min(count, _quota(" ".join(_read(Path(folder, name)) for name in names), count))
     return count
 
 
@@ -37,5 +32,5 @@ def _quota(text: str, unlimited: int) -> int:
 def _read(path: Path) -> str:
     try:
         return path.read_text()
-    except OSError:  # this version of cgroups is not mounted, or a container does not see the parents
+    except OSError:  # the controller is not enabled here
         return ""

@@ -12,12 +12,12 @@ MACHINE = {"proc/meminfo": "MemTotal:       9000 kB\nMemFree:  10 kB\nMemAvailab
 VERSION_2 = {
     "sys/fs/cgroup/memory.max": "1000\n",
     "sys/fs/cgroup/memory.current": "700\n",
-    "sys/fs/cgroup/memory.stat": "anon 600\nfile_mapped 7\nfile 100\n",
+    "sys/fs/cgroup/memory.stat": "anon 600\nfile_mapped 7\nfile 100\ninactive_file 70\nactive_file 30\n",
 }
 VERSION_1 = {
     "sys/fs/cgroup/memory/memory.limit_in_bytes": "1000\n",
     "sys/fs/cgroup/memory/memory.usage_in_bytes": "900\n",
-    "sys/fs/cgroup/memory/memory.stat": "cache 7\ntotal_cache 200\n",
+    "sys/fs/cgroup/memory/memory.stat": "cache 7\ntotal_cache 200\ntotal_inactive_file 200\n",
 }
 
 
@@ -86,6 +86,65 @@ def test_the_lowest_limit_of_nested_cgroups_counts(
         files |= cgroup(version, *each)
     root = written(tmp_path, files)
     assert (container_bytes(root), free_bytes(root)) == (limit, free)
+
+
+@pytest.mark.parametrize(
+    ("version", "stat_mb", "free_mb"),
+    [
+        pytest.param(2, {"anon": 300, "file": 700, "shmem": 700, "inactive_anon": 1000}, 24, id="v2 tmpfs"),
+        pytest.param(1, {"total_rss": 300, "total_cache": 700, "total_shmem": 700}, 24, id="v1 tmpfs"),
+        pytest.param(2, {"file": 700, "inactive_file": 100, "unevictable": 600}, 124, id="v2 locked files"),
+        pytest.param(2, {"file": 700, "inactive_file": 200, "active_file": 500}, 724, id="v2 page cache"),
+        pytest.param(
+            1,
+            {"active_file": 9, "total_cache": 700, "total_inactive_file": 200, "total_active_file": 500},
+            724,
+            id="v1 page cache",
+        ),
+        pytest.param(2, {"slab_reclaimable": 600, "slab_unreclaimable": 100, "slab": 700}, 624, id="v2 slab"),
+        pytest.param(2, {"inactive_file": 1001}, 1024, id="statistics lag behind"),
+    ],
+)
+def test_only_what_the_kernel_can_reclaim_counts_as_free(
+    tmp_path: Path, version: int, stat_mb: dict[str, int], free_mb: int
+) -> None:
+    files = cgroup(version, "", 1024 << 20, 1000 << 20)
+    [stat] = (name for name in files if name.endswith(".stat"))
+    files[stat] = "".join(f"{name} {size_mb << 20}\n" for name, size_mb in ({"pgfault": 1} | stat_mb).items())
+    assert free_bytes(written(tmp_path, files)) == free_mb << 20
+
+
+@pytest.mark.parametrize(
+    ("hard", "high", "limit"),
+    [(1000, "800", 800), (None, "800", 800), (1000, "max", 1000), (900, "950", 900)],
+)
+@pytest.mark.parametrize("own", ["/s.slice", "/s.slice/a"])
+def test_the_throttling_limit_counts_too(
+    tmp_path: Path, own: str, hard: int | None, high: str, limit: int
+) -> None:
+    files = cgroup(2, own, None, 300) | cgroup(2, "/s.slice", hard, 300)
+    files |= {"proc/self/cgroup": f"0::{own}\n", "sys/fs/cgroup/s.slice/memory.high": f"{high}\n"}
+    root = written(tmp_path, files)
+    assert (container_bytes(root), free_bytes(root)) == (limit, limit - 300)
+
+
+@pytest.mark.parametrize(("inherited", "limit", "free"), [(1000, 1000, 700), (2**63 - 4096, None, None)])
+def test_version_1_reports_the_limit_of_a_parent_that_is_not_mounted(
+    tmp_path: Path, inherited: int, limit: int | None, free: int | None
+) -> None:
+    files = cgroup(1, "", None, 300) | {"proc/self/cgroup": "4:memory:/task/container\n"}
+    files["sys/fs/cgroup/memory/memory.stat"] += f"hierarchical_memory_limit {inherited}\n"
+    root = written(tmp_path, files)
+    assert (container_bytes(root), free_bytes(root)) == (limit, free)
+
+
+def test_controllers_can_share_a_hierarchy(tmp_path: Path) -> None:
+    files = cgroup(1, "/a:b", 1000, 300) | {"proc/self/cgroup": "5:name=memory:/c\n4:cpu,memory,pids:/a:b\n"}
+    assert free_bytes(written(tmp_path, files)) == 700
+
+
+def test_a_limit_counts_without_statistics(tmp_path: Path) -> None:
+    assert free_bytes(written(tmp_path, MACHINE | {"sys/fs/cgroup/memory.max": "1000\n"})) == 1000
 
 
 def test_a_limit_above_the_memory_of_the_machine_is_none(tmp_path: Path) -> None:

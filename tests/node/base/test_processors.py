@@ -27,6 +27,17 @@ ONE = "sys/fs/cgroup/cpu/one/cpu.cfs_"
         (VERSION_2 | {"sys/fs/cgroup/cpu.max": "6400000 100000\n"}, 8),
         (VERSION_1 | {ONE + "quota_us": "400000\n", ONE + "period_us": "100000\n"}, 4),
         (VERSION_1 | {ONE + "quota_us": "-1\n", ONE + "period_us": "100000\n"}, 8),
+        ({"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/cpu.max": "200000 100000\n"}, 2),
+        # Without a cgroup namespace, a container's own subtree is mounted.
+        ({"proc/self/cgroup": "0::/docker/1f/a\n", "sys/fs/cgroup/a/cpu.max": "200000 100000\n"}, 2),
+        (
+            {
+                "proc/self/cgroup": "6:cpuset:/\n4:cpu:/1f/one\n",
+                ONE + "quota_us": "3",
+                ONE + "period_us": "1",
+            },
+            3,
+        ),
     ],
 )
 def test_the_lowest_limit_applies(tmp_path, monkeypatch, files, count):
