@@ -1,6 +1,9 @@
 # docs/kubernetes.md explains these values.
 
 image: shoal:latest
+imagePullPolicy: ""
+# Such as [{name: registry}].
+imagePullSecrets: []
 
 shards: 3
 # Of each shard.
@@ -34,3 +37,12 @@ backups:
 
 # More directives for the nodes, such as `maxmemory-policy: allkeys-lru`.
 config: {}
+
+# For every pod.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+# nodeAffinity applies to every pod, the rest only to Shoal's nodes. podAntiAffinity replaces the chart's own.
+affinity: {}

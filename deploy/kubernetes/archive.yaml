@@ -26,7 +26,8 @@ spec:
     matchLabels: {app: shoal-archive}
   template:
     metadata:
-      labels: {app: shoal-archive}
+      labels:
+        app: shoal-archive
     spec:
       automountServiceAccountToken: false
       # A Service named "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
@@ -54,7 +55,7 @@ spec:
             - name: SHOAL_ADDR
               value: shoal-0.shoal-nodes:6379,shoal-1.shoal-nodes:6379,shoal-2.shoal-nodes:6379
             - name: SHOAL_PASSWORD
-              valueFrom: {secretKeyRef: {name: shoal, key: password}}
+              valueFrom: {secretKeyRef: {name: "shoal", key: password}}
           envFrom:
             # The commands and credentials for an object store.
             - secretRef: {name: shoal-upload, optional: true}

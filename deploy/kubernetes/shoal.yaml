@@ -69,7 +69,8 @@ spec:
     matchLabels: {app: shoal-autopilot}
   template:
     metadata:
-      labels: {app: shoal-autopilot}
+      labels:
+        app: shoal-autopilot
     spec:
       automountServiceAccountToken: false
       # A Service named "shoal" would otherwise set SHOAL_PORT and other variables with that prefix.
@@ -91,7 +92,7 @@ spec:
           args: [/etc/shoal/autopilot.toml, --yes]
           env:
             - name: SHOAL_PASSWORD
-              valueFrom: {secretKeyRef: {name: shoal, key: password}}
+              valueFrom: {secretKeyRef: {name: "shoal", key: password}}
             # For the journal. A new pod does without it.
             - name: XDG_STATE_HOME
               value: /tmp
@@ -124,7 +125,8 @@ spec:
     matchLabels: {app: shoal}
   template:
     metadata:
-      labels: {app: shoal}
+      labels:
+        app: shoal
     spec:
       # preStop may wait an hour for other pods. Then the node has ten minutes to save.
       terminationGracePeriodSeconds: 4200
@@ -205,7 +207,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: SHOAL_PASSWORD
-              valueFrom: {secretKeyRef: {name: shoal, key: password}}
+              valueFrom: {secretKeyRef: {name: "shoal", key: password}}
             # Longer than cluster-node-timeout plus an election: see deploy/bin/start-node.
             - name: SHOAL_RESTART_DELAY
               value: "10"

@@ -7,6 +7,7 @@ import secrets
 import ssl
 import subprocess
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from http.client import HTTPSConnection
@@ -16,14 +17,42 @@ from typing import Any
 import pytest
 
 from ctl.plan.durable import durable_directives
-from manifests import CHART, ROOT, SHIPPED, container, memory_bytes, rendered, run_tool, volume_bytes
-from node.config.file import parse_arguments
+from manifests import (
+    CHART,
+    ROOT,
+    SHIPPED,
+    container,
+    environment,
+    memory_bytes,
+    pod_template,
+    rendered,
+    run_tool,
+    substituted,
+    volume_bytes,
+)
+from node.config.file import load, parse_arguments
+from node.config.table import MASTERUSER, TLS_CERT_FILE
 from programs import program
 from waiting import wait_until
 
 pytestmark = pytest.mark.needs("kubernetes/helm")
 
 RELEASED = ROOT / "tests" / "fixtures" / "kubernetes" / "e2f0ad68"
+WORKLOADS = ("StatefulSet", "Deployment", "Job", "CronJob")
+PLACEMENT = {
+    "imagePullSecrets": [{"name": "registry"}],
+    "nodeSelector": {"dedicated": "true"},
+    "tolerations": [{"key": "dedicated", "operator": "Exists", "effect": "NoExecute"}],
+    "priorityClassName": "databases",
+}
+ROLLED_OUT = {"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"}
+ON_ARM = {
+    "requiredDuringSchedulingIgnoredDuringExecution": {
+        "nodeSelectorTerms": [
+            {"matchExpressions": [{"key": "kubernetes.io/arch", "operator": "In", "values": ["arm64"]}]}
+        ]
+    }
+}
 
 
 def test_the_plain_manifests_are_current(tmp_path: Path) -> None:
@@ -43,6 +72,8 @@ def test_the_plain_manifests_are_current(tmp_path: Path) -> None:
         ("durable=true,replicas=0", "needs replicas"),
         ("shards=1", "cannot fail over"),
         ("pods=5", "at least 6"),
+        ("imagePullSecrets={registry}", "/imagePullSecrets/0"),
+        ("podLabels.app=mine", "podLabels cannot set app"),
     ],
 )
 def test_values_that_cannot_work_are_refused(values: str, error: str) -> None:
@@ -85,6 +116,40 @@ def test_a_directive_can_have_several_arguments() -> None:
     node = container(rendered(values)["StatefulSet"])
     options = parse_arguments(node["args"]).options.splitlines()
     assert options[-3:] == [b"rename-command FLUSHALL EMPTY", b'save ""', b"user app on >secret ~app:* +@all"]
+
+
+@pytest.mark.parametrize("text", ["a$$b", "$(POD_NAME)", "$$(POD_NAME)", "$$$", "$(UNKNOWN)$", "%v{{x}}"])
+def test_dollar_signs_stay_as_typed(text: str) -> None:
+    config = {f"user {text}": f"on >{text}", "masteruser": text}
+    manifests = rendered(
+        "tlsSecret=tls", f"--set-json=config={json.dumps(config)}", f"--set-literal=password={text}"
+    )
+    node = container(manifests["StatefulSet"])
+    startup = load(parse_arguments(substituted(node["args"], environment(node, "shoal-0", "10.0.0.1"))))
+    [user] = startup.others["user"]
+    assert user.args == (b"user", text.encode(), b"on", f">{text}".encode())
+    assert MASTERUSER.format(startup.config[MASTERUSER]) == text.encode()
+    assert startup.config[TLS_CERT_FILE] == "/etc/shoal-tls/tls.crt"
+    assert manifests["Secret"]["stringData"] == {"password": text}
+
+
+def test_names_that_look_like_numbers_stay_strings() -> None:
+    names = "--set-string=passwordSecret=1,tlsSecret=2,storageClass=3"
+    manifests = rendered("password=,backups.mode=scheduled", names)
+    job = manifests["CronJob"]
+    assert container(job)["env"][1]["valueFrom"]["secretKeyRef"]["name"] == "1"
+    assert pod_template(job)["spec"]["volumes"][-1]["secret"] == {"secretName": "2"}
+    claims = [manifests["PersistentVolumeClaim"], *manifests["StatefulSet"]["spec"]["volumeClaimTemplates"]]
+    assert [claim["spec"]["storageClassName"] for claim in claims] == ["3", "3"]
+
+
+def test_anti_affinity_applies_to_the_nodes_alone() -> None:
+    """The other pods would find no machine if each has a node."""
+    term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "shoal"}}}
+    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    manifests = rendered("backups.mode=scheduled", f"--set-json=affinity={json.dumps(affinity)}")
+    found = [pod_template(manifests[kind])["spec"].get("affinity") for kind in WORKLOADS]
+    assert found == [affinity, None, None, None]
 
 
 @pytest.fixture(scope="module")
@@ -148,6 +213,9 @@ class Namespace:
     def get(self, name: str) -> Any:
         return json.loads(self.kubectl("get", name, "--output=json"))
 
+    def workloads(self) -> list[Any]:
+        return list(self.get(",".join(WORKLOADS))["items"])
+
     def set_status(self, name: str, **status: object) -> None:
         self.kubectl("patch", name, "--subresource=status", "--patch", json.dumps({"status": status}))
 
@@ -194,6 +262,75 @@ def test_two_releases_share_a_restricted_namespace(namespace: Namespace) -> None
         values = f"password=a: #b,durable=true,tlsSecret=tls,storageClass=fast,backups.mode={mode}"
         namespace.upgrade(values, release=mode)
     assert namespace.get("service/archive")["spec"]["selector"] == {"app": "archive"}
+
+
+@pytest.mark.parametrize(("mode", "count"), [("scheduled", 4), ("archive", 3)])
+def test_every_pod_gets_the_settings_for_pods(namespace: Namespace, mode: str, count: int) -> None:
+    values = PLACEMENT | {
+        "affinity": {"nodeAffinity": ON_ARM},
+        "imagePullPolicy": "Never",
+        "podLabels": {"team": "7"},
+        "podAnnotations": {"note": "a: $$b"},
+    }
+    options = (f"--set=password=x,backups.mode={mode}", f"--set-json={json.dumps(values)}")
+    namespace.helm("install", "shoal", CHART, *options)
+    workloads = namespace.workloads()
+    assert len(workloads) == count
+    for workload in workloads:
+        pod = pod_template(workload)
+        assert pod["spec"].items() >= PLACEMENT.items()
+        assert pod["spec"]["affinity"]["nodeAffinity"] == ON_ARM
+        assert ("podAntiAffinity" in pod["spec"]["affinity"]) == (workload["kind"] == "StatefulSet")
+        assert container(workload)["imagePullPolicy"] == "Never"
+        assert pod["metadata"]["labels"]["team"] == "7"
+        assert pod["metadata"]["annotations"] == {"note": "a: $$b"}
+
+
+def start_pods(namespace: Namespace) -> None:
+    """Reports what controllers would by day, if claims bind only when a pod uses them."""
+    namespace.set_status("pdb/shoal", observedGeneration=1)
+    for workload in namespace.workloads():
+        kind, count = workload["kind"], workload["spec"].get("replicas")
+        if kind == "CronJob":
+            continue
+        status = {"observedGeneration": 1} | dict.fromkeys(
+            ("replicas", "readyReplicas", "availableReplicas", "updatedReplicas"), count
+        )
+        own = {
+            "StatefulSet": status | {"currentReplicas": count},
+            "Deployment": status | {"conditions": [{"type": "Available", "status": "True"}, ROLLED_OUT]},
+            "Job": {"startTime": workload["metadata"]["creationTimestamp"], "active": 1},
+        }
+        namespace.set_status(f"{kind}/{workload['metadata']['name']}", **own[kind])
+        for volume in pod_template(workload)["spec"]["volumes"]:
+            if claim := volume.get("persistentVolumeClaim"):
+                namespace.set_status(f"pvc/{claim['claimName']}", phase="Bound")
+
+
+@pytest.mark.parametrize("mode", ["scheduled", "archive"])
+def test_helm_does_not_wait_for_the_first_backup(namespace: Namespace, mode: str) -> None:
+    install = ("install", "shoal", CHART, f"--set=password=x,backups.mode={mode}", "--wait", "--timeout=60s")
+    last = {"scheduled": "CronJob", "archive": "StatefulSet"}[mode]  # in Helm's order of creation
+    with ThreadPoolExecutor() as pool:
+        installing = pool.submit(namespace.helm, *install)
+        wait_until(lambda: installing.done() or namespace.get(last)["items"], "Helm has created all objects")
+        start_pods(namespace)
+        installing.result()
+
+
+def test_upgrades_keep_the_backups_claim(namespace: Namespace) -> None:
+    """The pod of a Job cannot change, and a bound claim needs none."""
+    values = "password=x,backups.mode=scheduled"
+    namespace.upgrade(values)
+    before = namespace.get("pvc/shoal-backups")["metadata"]["uid"]
+    namespace.upgrade(f"{values},image=shoal:next")
+    assert [container(job)["image"] for job in namespace.get("jobs")["items"]] == ["shoal:next"]
+    namespace.set_status("pvc/shoal-backups", phase="Bound")
+    namespace.upgrade(f"{values},image=shoal:next")
+    assert not namespace.get("jobs")["items"]
+    namespace.helm("rollback", "shoal", "1")
+    claim = namespace.get("pvc/shoal-backups")["metadata"]
+    assert (claim["uid"], claim.get("deletionTimestamp")) == (before, None)
 
 
 def test_helm_deletes_pods_only_after_they_have_left_the_cluster(namespace: Namespace) -> None:

@@ -44,13 +44,18 @@ def run_tool(name: str, *words: str | Path, home: Path | None = None, fails: boo
     return done.stderr if fails else done.stdout
 
 
-def rendered(values: str) -> dict[str, Any]:
+def rendered(values: str, *options: str) -> dict[str, Any]:
     """`values` is the argument of --set."""
-    return by_kind(run_tool("helm", "template", "shoal", CHART, "--set", f"password={PASSWORD},{values}"))
+    values = f"password={PASSWORD},{values}"
+    return by_kind(run_tool("helm", "template", "shoal", CHART, "--set", values, *options))
+
+
+def pod_template(manifest: Mapping[str, Any]) -> Any:
+    return manifest["spec"].get("jobTemplate", manifest)["spec"]["template"]
 
 
 def container(manifest: Mapping[str, Any]) -> Any:
-    [only] = manifest["spec"].get("jobTemplate", manifest)["spec"]["template"]["spec"]["containers"]
+    [only] = pod_template(manifest)["spec"]["containers"]
     return only
 
 
@@ -82,4 +87,9 @@ def environment(node: Mapping[str, Any], name: str, address: str, zone: str = ""
 
 
 def substituted(words: list[str], variables: Mapping[str, str]) -> list[str]:
-    return [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in words]
+    """Expands `$(NAME)` and `$$` as a kubelet does, but an unknown name raises KeyError."""
+
+    def expanded(found: re.Match[str]) -> str:
+        return variables[found[1]] if found[1] else "$"
+
+    return [re.sub(r"\$\$|\$\((\w+)\)", expanded, word) for word in words]

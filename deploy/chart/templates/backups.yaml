@@ -1,12 +1,11 @@
 {{- define "shoal.backupPod" -}}
 {{- $name := .Release.Name }}
 {{- $isArchive := eq .Values.backups.mode "archive" }}
-{{- $memory := add 256 (mul 2 (include "shoal.mi" .Values.memory)) }}
 {{- $seeds := list }}
 {{- range until (int (min 3 (include "shoal.members" .))) }}
   {{- $seeds = append $seeds (printf "%s-%d.%s-nodes:6379" $name . $name) }}
 {{- end }}
-{{- include "shoal.pod" . }}
+{{- include "shoal.ctlPod" . }}
 # The pod's pause process then reaps the nodes of restore tests.
 shareProcessNamespace: true
 containers:
@@ -24,9 +23,7 @@ containers:
       # The commands and credentials for an object store.
       - secretRef: {name: {{ $name }}-upload, optional: true}
     resources:
-      # The restore test runs two full nodes beside ctl.
-      requests: {cpu: 250m, memory: {{ $memory }}Mi}
-      limits: {memory: {{ $memory }}Mi}
+      {{- include "shoal.backupResources" . | nindent 6 }}
     volumeMounts:
       - {name: backups, mountPath: /backups}
       {{- include "shoal.mounts" . | nindent 6 }}
@@ -51,7 +48,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.storageClass }}
-  storageClassName: {{ . }}
+  storageClassName: {{ quote . }}
   {{- end }}
   resources:
     # Room for all retained backups of full nodes. With an object store, room for two is enough.
@@ -71,6 +68,10 @@ spec:
     spec:
       backoffLimit: 3
       template:
+        {{- with include "shoal.podMetadata" (list . "") }}
+        metadata:
+          {{- . | nindent 10 }}
+        {{- end }}
         spec:
           restartPolicy: Never
           {{- include "shoal.backupPod" . | nindent 10 }}
@@ -89,7 +90,7 @@ spec:
     matchLabels: {app: {{ $name }}-archive}
   template:
     metadata:
-      labels: {app: {{ $name }}-archive}
+      {{- include "shoal.podMetadata" (list . (print $name "-archive")) | nindent 6 }}
     spec:
       {{- include "shoal.backupPod" . | nindent 6 }}
 {{- end }}

@@ -11,6 +11,8 @@
   {{- fail "The durable mode needs replicas." }}
 {{- else if and .Values.replicas (lt $members 3) }}
   {{- fail "Two nodes cannot fail over. Give a single shard two replicas, or none." }}
+{{- else if hasKey (.Values.podLabels | default dict) "app" }}
+  {{- fail "podLabels cannot set app, by which the Services find their pods." }}
 {{- else if and .Values.pods (lt (int .Values.pods) $members) }}
   {{- fail (printf "pods must be at least %d for this shape." $members) }}
 {{- end }}

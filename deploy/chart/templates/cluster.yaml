@@ -11,7 +11,9 @@
     "tls-ca-cert-file" "$(SHOAL_CACERT)" "tls-cert-file" "$(SHOAL_CERT)" "tls-key-file" "$(SHOAL_KEY)") }}
 {{- end }}
 {{- range $directive, $value := .Values.config }}
-  {{- $config = set $config $directive $value }}
+  {{- /* In a container's arguments, Kubernetes expands $(NAME) and turns $$ into $. */}}
+  {{- if kindIs "string" $value }}{{ $value = replace "$" "$$" $value }}{{ end }}
+  {{- $config = set $config (replace "$" "$$" $directive) $value }}
 {{- end }}
 {{- with .Values.password }}
 apiVersion: v1
@@ -85,7 +87,7 @@ spec:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
+      {{- include "shoal.podMetadata" (list . $name) | nindent 6 }}
     spec:
       # preStop may wait an hour for other pods. Then the node has ten minutes to save.
       terminationGracePeriodSeconds: 4200
@@ -98,6 +100,10 @@ spec:
           labelSelector:
             matchLabels: {app: {{ $name }}}
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -105,6 +111,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {app: {{ $name }}}
+        {{- end }}
       containers:
         - name: node
           {{- include "shoal.container" . | nindent 10 }}
@@ -212,7 +219,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           # A rewrite keeps four copies of the data, each of which can exceed its size in memory.
@@ -233,9 +240,9 @@ spec:
     matchLabels: {app: {{ $name }}-autopilot}
   template:
     metadata:
-      labels: {app: {{ $name }}-autopilot}
+      {{- include "shoal.podMetadata" (list . (print $name "-autopilot")) | nindent 6 }}
     spec:
-      {{- include "shoal.pod" . | nindent 6 }}
+      {{- include "shoal.ctlPod" . | nindent 6 }}
       containers:
         - name: autopilot
           {{- include "shoal.container" . | nindent 10 }}
