@@ -18,18 +18,19 @@ PAGES = [
 ]
 COMMAND = re.compile(r"\bctl (cluster|sentinel|drill) ([a-z][^`\n#]*)")
 OTHER_VERB = re.compile(r" \| (?=[a-z])")
+END = re.compile(r"  | -- | \| sed ")
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
 
 
 def unknown(page: str) -> list[str]:
     """A line may name several verbs, `ctl cluster status | nodes`; what follows ` -- ` is for nodes, and two
-    spaces end the command.
+    spaces or a pipe to sed end the command.
     """
     wrong = []
     for group_name, args in COMMAND.findall((ROOT / page).read_text()):
         group = cli.commands[group_name]
         assert isinstance(group, click.Group)
-        for one in OTHER_VERB.split(re.split(r"  | -- ", args)[0]):
+        for one in OTHER_VERB.split(END.split(args)[0]):
             verb = re.split(r"[^a-z-]", one)[0]
             command = group.get_command(click.Context(group), verb)
             known = {name for option in command.params for name in option.opts} if command else set()

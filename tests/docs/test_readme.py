@@ -12,6 +12,12 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
+# As AirPlay does on a Mac. The listener ends with the shell, which holds its standard input.
+TAKE_PORT_7000 = """
+coproc python -c 'import socket, sys
+with socket.create_server(("", 7000)): print(flush=True); sys.stdin.read()'
+read -ru "${COPROC[0]}"
+"""
 
 
 @pytest.fixture
@@ -24,20 +30,28 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.parametrize(
+    ("before", "owner"), [("", 7002), (TAKE_PORT_7000, 7008)], ids=["free", "7000 taken"]
+)
 def test_every_line_works_as_typed(
-    typed: Callable[..., str], run_typed: Callable[..., str], clone: Path, private_network: list[str]
+    typed: Callable[..., str],
+    run_typed: Callable[..., str],
+    clone: Path,
+    private_network: list[str],
+    before: str,
+    owner: int,
 ) -> None:
     """README names ports, so the session has a network of its own. Tests are not run by a test, only looked
     up.
     """
-    script = f"ip link set lo up\n{typed('README.md')}"
+    script = f"ip link set lo up\n{before}\n{typed('README.md')}"
     assert script.count("make test ") == 1
     assert "redis-cli" not in script
     script = script.replace("make test ", "make --dry-run test ")
     reported = run_typed(script, clone, private_network)
-    assert re.search(r"owned by 127\.0\.0\.1:7002\b", reported)
+    assert re.search(rf"owned by 127\.0\.0\.1:{owner}\b", reported)
     assert re.search(r"^hello$", reported, re.MULTILINE)
-    assert re.search(r"^127\.0\.0\.1:7002 .* failed: ", reported, re.MULTILINE)
+    assert re.search(rf"^127\.0\.0\.1:{owner} .* failed: ", reported, re.MULTILINE)
     assert "b'hello from Python'" in reported
 
 
