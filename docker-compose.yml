@@ -1,12 +1,13 @@
 # Six nodes and the cluster they form:  docker compose up
 # docs/containers.md says which client uses which address, and why it is done this way.
 #
-#   SHOAL_ANNOUNCE   address or name that clients outside are sent to       (127.0.0.1: this machine alone)
-#   SHOAL_BIND       address of this machine that the ports are opened on   (127.0.0.1: this machine alone)
-#   SHOAL_PROXY_PORT port of this machine that serves the whole cluster     (7379)
-#   SHOAL_PASSWORD   password for clients and among nodes                   (none)
-#   SHOAL_NET        first three bytes of the network, if these are taken   (172.30.77)
-#   SHOAL_MEMORY     memory limit of each node; 80 % of it is for data      (1g)
+#   SHOAL_ANNOUNCE    address or name that clients outside are sent to       (127.0.0.1: this machine alone)
+#   SHOAL_BIND        address of this machine that the ports are opened on   (127.0.0.1: this machine alone)
+#   SHOAL_NODE_1_PORT port of node-1, here and inside; likewise for 2 to 6   (7000 to 7005)
+#   SHOAL_PROXY_PORT  port of this machine that serves the whole cluster     (7379)
+#   SHOAL_PASSWORD    password for clients and among nodes                   (none)
+#   SHOAL_NET         first three bytes of the network, if these are taken   (172.30.77)
+#   SHOAL_MEMORY      memory limit of each node; 80 % of it is for data      (1g)
 
 name: shoal
 
@@ -83,50 +84,53 @@ services:
     <<: *node
     # For all services. Several builds of one tag would collide.
     build: {context: ., dockerfile: deploy/Dockerfile}
-    command: [--port, "7000"]
-    environment: {<<: *environment, SHOAL_PORT: "7000"}
+    # The bus port is fixed, so that the nodes find each other after their client ports have changed.
+    command: [--port, "${SHOAL_NODE_1_PORT:-7000}", --cluster-port, "17000"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_1_PORT:-7000}"}
     # A host port leads to one container. Inside the network, the name `cluster` leads to all of them.
-    ports: ["${SHOAL_BIND:-127.0.0.1}:7000:7000", "${SHOAL_BIND:-127.0.0.1}:${SHOAL_PROXY_PORT:-7379}:7379"]
+    ports:
+      - ${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_1_PORT:-7000}:${SHOAL_NODE_1_PORT:-7000}
+      - ${SHOAL_BIND:-127.0.0.1}:${SHOAL_PROXY_PORT:-7379}:7379
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.131"}}
     volumes: ["node-1:/data"]
 
   node-2:
     <<: *node
-    command: [--port, "7001"]
-    environment: {<<: *environment, SHOAL_PORT: "7001"}
-    ports: ["${SHOAL_BIND:-127.0.0.1}:7001:7001"]
+    command: [--port, "${SHOAL_NODE_2_PORT:-7001}", --cluster-port, "17001"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_2_PORT:-7001}"}
+    ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_2_PORT:-7001}:${SHOAL_NODE_2_PORT:-7001}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.132"}}
     volumes: ["node-2:/data"]
 
   node-3:
     <<: *node
-    command: [--port, "7002"]
-    environment: {<<: *environment, SHOAL_PORT: "7002"}
-    ports: ["${SHOAL_BIND:-127.0.0.1}:7002:7002"]
+    command: [--port, "${SHOAL_NODE_3_PORT:-7002}", --cluster-port, "17002"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_3_PORT:-7002}"}
+    ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_3_PORT:-7002}:${SHOAL_NODE_3_PORT:-7002}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.133"}}
     volumes: ["node-3:/data"]
 
   node-4:
     <<: *node
-    command: [--port, "7003"]
-    environment: {<<: *environment, SHOAL_PORT: "7003"}
-    ports: ["${SHOAL_BIND:-127.0.0.1}:7003:7003"]
+    command: [--port, "${SHOAL_NODE_4_PORT:-7003}", --cluster-port, "17003"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_4_PORT:-7003}"}
+    ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_4_PORT:-7003}:${SHOAL_NODE_4_PORT:-7003}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.134"}}
     volumes: ["node-4:/data"]
 
   node-5:
     <<: *node
-    command: [--port, "7004"]
-    environment: {<<: *environment, SHOAL_PORT: "7004"}
-    ports: ["${SHOAL_BIND:-127.0.0.1}:7004:7004"]
+    command: [--port, "${SHOAL_NODE_5_PORT:-7004}", --cluster-port, "17004"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_5_PORT:-7004}"}
+    ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_5_PORT:-7004}:${SHOAL_NODE_5_PORT:-7004}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.135"}}
     volumes: ["node-5:/data"]
 
   node-6:
     <<: *node
-    command: [--port, "7005"]
-    environment: {<<: *environment, SHOAL_PORT: "7005"}
-    ports: ["${SHOAL_BIND:-127.0.0.1}:7005:7005"]
+    command: [--port, "${SHOAL_NODE_6_PORT:-7005}", --cluster-port, "17005"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_6_PORT:-7005}"}
+    ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_6_PORT:-7005}:${SHOAL_NODE_6_PORT:-7005}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.136"}}
     volumes: ["node-6:/data"]
 
@@ -135,12 +139,12 @@ services:
     <<: *shoal
     entrypoint: [ctl, cluster, create]
     command:
-      - node-1:7000
-      - node-2:7001
-      - node-3:7002
-      - node-4:7003
-      - node-5:7004
-      - node-6:7005
+      - node-1:${SHOAL_NODE_1_PORT:-7000}
+      - node-2:${SHOAL_NODE_2_PORT:-7001}
+      - node-3:${SHOAL_NODE_3_PORT:-7002}
+      - node-4:${SHOAL_NODE_4_PORT:-7003}
+      - node-5:${SHOAL_NODE_5_PORT:-7004}
+      - node-6:${SHOAL_NODE_6_PORT:-7005}
       - --replicas
       - "1"
       - --if-missing

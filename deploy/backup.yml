@@ -9,7 +9,7 @@ services:
     entrypoint: [ctl, cluster, backup]
     command: [/data/backups, --every, 1d, --keep-last, "3", --keep-daily, "7", --keep-weekly, "4", --test-restore]
     environment:
-      SHOAL_ADDR: node-1:7000,node-2:7001,node-3:7002
+      SHOAL_ADDR: node-1:${SHOAL_NODE_1_PORT:-7000},node-2:${SHOAL_NODE_2_PORT:-7001},node-3:${SHOAL_NODE_3_PORT:-7002}
       SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
     # The object store's commands and credentials. The path is relative to docker-compose.yml.
     env_file: [{path: "${SHOAL_BACKUP_ENV:-backup.env}", required: false}]

@@ -5,6 +5,7 @@
 #   SHOAL_ANNOUNCE   address announced to clients, servers and sentinels    (127.0.0.1: this machine only)
 #   SHOAL_BIND       address to listen on; 0.0.0.0 for other machines       (127.0.0.1: this machine only)
 #   SHOAL_PASSWORD   password of servers and sentinels                      (none)
+#   SHOAL_SERVER_1_PORT, SHOAL_SENTINEL_1_PORT; likewise for 2 and 3        (6379 to 6381, 26379 to 26381)
 
 name: shoal-sentinel
 
@@ -33,7 +34,9 @@ x-environment: &environment
   SHOAL_ANNOUNCE: ${SHOAL_ANNOUNCE:-127.0.0.1}
   SHOAL_BIND: ${SHOAL_BIND:-127.0.0.1}
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
-  SHOAL_REPLICAS: "${SHOAL_ANNOUNCE:-127.0.0.1}:6380 ${SHOAL_ANNOUNCE:-127.0.0.1}:6381"
+  SHOAL_REPLICAS: >-
+    ${SHOAL_ANNOUNCE:-127.0.0.1}:${SHOAL_SERVER_2_PORT:-6380}
+    ${SHOAL_ANNOUNCE:-127.0.0.1}:${SHOAL_SERVER_3_PORT:-6381}
   SHOAL_DOWN_AFTER: "5000"
   # Longer than SHOAL_DOWN_AFTER plus a failover: see deploy/bin/start-node.
   SHOAL_RESTART_DELAY: "10"
@@ -43,26 +46,26 @@ services:
     <<: *shoal
     # For all services. Several builds of one tag would collide.
     build: {context: ../.., dockerfile: deploy/Dockerfile}
-    command: [server, "6379"]
-    environment: {<<: *environment, SHOAL_PORT: "6379"}
+    command: [server, "${SHOAL_SERVER_1_PORT:-6379}"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_SERVER_1_PORT:-6379}"}
     volumes: ["server-1:/data"]
 
   server-2:
     <<: *shoal
-    command: [server, "6380", "${SHOAL_ANNOUNCE:-127.0.0.1}", "6379"]
-    environment: {<<: *environment, SHOAL_PORT: "6380"}
+    command: [server, "${SHOAL_SERVER_2_PORT:-6380}", "${SHOAL_ANNOUNCE:-127.0.0.1}", "${SHOAL_SERVER_1_PORT:-6379}"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_SERVER_2_PORT:-6380}"}
     volumes: ["server-2:/data"]
 
   server-3:
     <<: *shoal
-    command: [server, "6381", "${SHOAL_ANNOUNCE:-127.0.0.1}", "6379"]
-    environment: {<<: *environment, SHOAL_PORT: "6381"}
+    command: [server, "${SHOAL_SERVER_3_PORT:-6381}", "${SHOAL_ANNOUNCE:-127.0.0.1}", "${SHOAL_SERVER_1_PORT:-6379}"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_SERVER_3_PORT:-6381}"}
     volumes: ["server-3:/data"]
 
   sentinel-1:
     <<: *shoal
-    command: [sentinel, "26379", "${SHOAL_ANNOUNCE:-127.0.0.1}", "6379"]
-    environment: {<<: *environment, SHOAL_PORT: "26379"}
+    command: [sentinel, "${SHOAL_SENTINEL_1_PORT:-26379}", "${SHOAL_ANNOUNCE:-127.0.0.1}", "${SHOAL_SERVER_1_PORT:-6379}"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_SENTINEL_1_PORT:-26379}"}
     volumes: ["sentinel-1:/data"]
     depends_on: &served
       server-1: {condition: service_healthy}
@@ -71,15 +74,15 @@ services:
 
   sentinel-2:
     <<: *shoal
-    command: [sentinel, "26380", "${SHOAL_ANNOUNCE:-127.0.0.1}", "6379"]
-    environment: {<<: *environment, SHOAL_PORT: "26380"}
+    command: [sentinel, "${SHOAL_SENTINEL_2_PORT:-26380}", "${SHOAL_ANNOUNCE:-127.0.0.1}", "${SHOAL_SERVER_1_PORT:-6379}"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_SENTINEL_2_PORT:-26380}"}
     volumes: ["sentinel-2:/data"]
     depends_on: *served
 
   sentinel-3:
     <<: *shoal
-    command: [sentinel, "26381", "${SHOAL_ANNOUNCE:-127.0.0.1}", "6379"]
-    environment: {<<: *environment, SHOAL_PORT: "26381"}
+    command: [sentinel, "${SHOAL_SENTINEL_3_PORT:-26381}", "${SHOAL_ANNOUNCE:-127.0.0.1}", "${SHOAL_SERVER_1_PORT:-6379}"]
+    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_SENTINEL_3_PORT:-26381}"}
     volumes: ["sentinel-3:/data"]
     depends_on: *served
 

@@ -82,7 +82,7 @@ def _read(environment: Mapping[str, str] | None = None, path: str = "docker-comp
         return _VARIABLE.sub(value, tree) if isinstance(tree, str) else tree
 
     tree = interpolated(yaml.safe_load((ROOT / path).read_text()))
-    return Compose(tree["services"], tree.get("networks", {}), tree["volumes"])
+    return Compose(tree["services"], tree.get("networks", {}), tree.get("volumes", {}))
 
 
 @pytest.fixture

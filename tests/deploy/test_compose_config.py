@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from node.cluster.settings import bus_port
+from node.config.table import PORT
 from programs import program
 
 ROOT = Path(__file__).parents[2]
@@ -22,11 +25,12 @@ COMBINATIONS = {
 }
 
 
-def services_of(combination: str, home: Path) -> dict[str, Any]:
+def services_of(combination: str, home: Path, **variables: str) -> dict[str, Any]:
     files = [f"--file={name}" for name in COMBINATIONS[combination]]
     ended = subprocess.run(
         [program("compose/docker-compose"), f"--env-file={os.devnull}", *files, "config", "--format=json"],
-        env={"HOME": str(home), "DOCKER_HOST": "unix:///dev/null", "SHOAL_BACKUP_ENV": f"{home}/backup.env"},
+        env={"HOME": str(home), "DOCKER_HOST": "unix:///dev/null", "SHOAL_BACKUP_ENV": f"{home}/backup.env"}
+        | variables,
         cwd=ROOT, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert (ended.returncode, ended.stderr) == (0, "")
@@ -59,6 +63,30 @@ def test_up_can_wait_for_every_service(services: dict[str, Any]) -> None:
         if name not in awaited and service.get("deploy", {}).get("replicas") != 0:
             assert service["restart"] == "unless-stopped", name
             assert not service.get("healthcheck", {}).get("disable"), name
+
+
+def numbered(kind: str, first: int, count: int) -> dict[str, int]:
+    return {f"SHOAL_{kind}_{index + 1}_PORT": first + index for index in range(count)}
+
+
+@pytest.mark.parametrize("combination", COMBINATIONS)
+def test_a_variable_changes_its_port_everywhere(combination: str, tmp_path: Path) -> None:
+    defaults = numbered("NODE", 7000, 6) | numbered("SERVER", 6379, 3) | numbered("SENTINEL", 26379, 3)
+    expected = json.dumps(services_of(combination, tmp_path))
+    for port in defaults.values():
+        expected = re.sub(rf'(?<=[": ]){port}\b', str(port + 100), expected)
+    variables = {name: str(port + 100) for name, port in defaults.items()}
+    assert services_of(combination, tmp_path, **variables) == json.loads(expected)
+
+
+def test_every_published_port_can_be_changed_and_the_bus_stays(compose: Any, tmp_path: Path) -> None:
+    ports = numbered("NODE", 8000, 6) | {"SHOAL_PROXY_PORT": 8379, "SHOAL_GRAFANA_PORT": 8300}
+    services = services_of("grafana", tmp_path, **{name: str(port) for name, port in ports.items()})
+    published = {int(each["published"]) for service in services.values() for each in service.get("ports", [])}
+    assert published == set(ports.values())
+    for index, name in enumerate(compose.nodes):
+        config = compose.config(services[name])
+        assert (config[PORT], bus_port(config)) == (8000 + index, 17000 + index)
 
 
 def test_the_backup_service_gets_the_stores_commands_unexpanded(tmp_path: Path) -> None:

@@ -321,16 +321,44 @@ def test_compose_up_serves_this_machine_and_containers(site: Callable[..., Site]
 
 
 def test_announced_to_other_machines_with_a_password(site: Callable[..., Site]) -> None:
-    """SHOAL_ANNOUNCE, SHOAL_BIND and SHOAL_PASSWORD: clients of another machine, of this one and inside."""
+    """Clients of another machine, of this one and inside. Port 7000 is left to another program."""
     if reason := Namespaces.missing():
         pytest.skip(f"another machine needs a namespace: {reason}")
-    here = site(SHOAL_ANNOUNCE=MACHINE_OUTSIDE, SHOAL_BIND="0.0.0.0", SHOAL_PASSWORD="two words")
+    here = site(
+        SHOAL_ANNOUNCE=MACHINE_OUTSIDE,
+        SHOAL_BIND="0.0.0.0",
+        SHOAL_PASSWORD="two words",
+        SHOAL_NODE_1_PORT="7006",
+    )
     created(here)
+    published = [f"{MACHINE_OUTSIDE}:{port}" for port in range(7001, 7007)]
     for place in ("elsewhere", "machine"):
-        assert here.client(place, MACHINE_OUTSIDE, 7005) == outside(here, MACHINE_OUTSIDE)
-    assert here.client("inside", "node-1", 7000) == inside(here)
+        assert here.client(place, MACHINE_OUTSIDE, 7005) == published
+    assert here.client("inside", "node-1", 7006) == inside(here)
     status, output = here.run("inside", "env", "SHOAL_PASSWORD=", "node-health", "7000")
     assert (status, output) == (1, "port 7000: Connection refused\n")  # it asks the node of its own machine
+
+
+@pytest.mark.slow
+def test_the_ports_of_a_cluster_can_change(
+    site: Callable[..., Site], compose_with: Callable[..., Any]
+) -> None:
+    """It is created without port 7000. Then all ports change at once. ctl reads them from CLUSTER NODES."""
+    if reason := Namespaces.missing():
+        pytest.skip(f"the other ports need a namespace: {reason}")
+    here = site(SHOAL_NODE_1_PORT="7006")
+    created(here)
+    assert here.client("machine", "127.0.0.1", 7006) == [f"127.0.0.1:{port}" for port in range(7001, 7007)]
+    assert here.stop_nodes() == [0] * 6
+    here.kill_all()
+
+    here.compose = compose_with({f"SHOAL_NODE_{number}_PORT": f"800{number}" for number in range(1, 7)})
+    here.start_nodes()
+    here.wait_healthy()
+    here.publish("127.0.0.1")
+    assert "already exists and is healthy" in created(here)
+    assert here.run("machine", "ctl", "shell", "-p", "8002", "DBSIZE") == (0, "200\n")
+    assert here.client("machine", "127.0.0.1", 8001) == [f"127.0.0.1:{port}" for port in range(8001, 8007)]
 
 
 @pytest.mark.slow

@@ -15,8 +15,8 @@ from programs import program
 
 
 @pytest.fixture
-def overlay(root: Path) -> Any:
-    return yaml.safe_load((root / "deploy" / "grafana" / "compose.yml").read_text())["services"]
+def overlay(compose_with: Any) -> Any:
+    return compose_with(path="deploy/grafana/compose.yml").services
 
 
 def test_nodes_are_as_they_were_but_for_their_metrics(compose: Any, overlay: Any) -> None:
