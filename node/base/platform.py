@@ -81,6 +81,8 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
         import ctypes
 
         status = _status_of("self")
+        if len(status) <= _ARG_END:  # qemu-user leaves these out
+            return
         begin, end = int(status[_ARG_START]), int(status[_ARG_END])
         shown = b"".join(os.fsencode(arg) + b"\0" for arg in args)
         if 0 < len(shown) <= end - begin:
