@@ -163,6 +163,32 @@ def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_pat
         assert level(name) == "declared", name
 
 
+ARITHMETIC = """
+cdef double hot(double a, double b, double c) noexcept:
+    return a * b + c
+
+def fully(double a, double b, double c):
+    return hot(a, b, c)
+
+def lightly(double a, double b, double c):
+    return a * b + c
+
+def as_char(int number):
+    return <int> <char> number
+"""
+
+
+@pytest.mark.parametrize("plain", ["", "yes"], ids=["fast", "plain"])
+def test_arithmetic_does_not_depend_on_the_processor(build: Build, tmp_path: Path, plain: str) -> None:
+    """With these flags x86 behaves like ARM Linux. A fused multiply-add would give 2 ** -54."""
+    has_fma = sys.platform == "linux" and "fma" in Path("/proc/cpuinfo").read_text().split()
+    flags = "-O2 -funsigned-char" + (" -mfma" if has_fma else "")
+    assert build({"one": ARITHMETIC}, CFLAGS=flags, SHOAL_PLAIN_BUILD=plain).returncode == 0
+    script = "from one import *; print(fully(0.1, 10, -1), lightly(0.1, 10, -1), as_char(255))"
+    printed = subprocess.check_output([sys.executable, "-c", script], cwd=tmp_path / "node/sample", text=True)
+    assert printed == "0.0 0.0 -1\n"
+
+
 def test_shared_helpers_work_and_use_no_state_of_the_sample(build: Build, tmp_path: Path) -> None:
     """Nobody imports the sample, so its strings and other constants do not exist."""
     assert build({"one": CALLERS}).returncode == 0

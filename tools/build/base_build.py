@@ -6,6 +6,10 @@ from compiler import choose_compiler, python_headers
 from setuptools.command.build_ext import build_ext
 from sources import remove_orphans
 
+# A replica repeats its primary's computations, perhaps on another processor. Compilers would round a * b + c
+# only once where there is an instruction for it, and ARM Linux would have an unsigned char.
+SAME_RESULTS = ["-ffp-contract=off", "-fsigned-char"]
+
 
 class BaseBuild(build_ext):
     """Selects the modules and the compiler, and removes modules whose source is gone."""

@@ -19,7 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any
 
-from base_build import BaseBuild
+from base_build import SAME_RESULTS, BaseBuild
 from compiler import CORES, IS_FOR_MACOS
 from progress import Progress
 from setuptools import Extension
@@ -89,6 +89,7 @@ class FastBuild(BaseBuild):
             self.flags = [*SANITIZED_FLAGS, *SANITIZERS[self.sanitize], *WARNINGS]
             self.build_lib = f"build/sanitized/{self.sanitize}"
             self.build_temp = f"{self.build_lib}/temp"
+        self.flags += SAME_RESULTS
 
     def run(self) -> None:
         for file in Path("build/cython").glob("**/*.h"):  # copies that builds before left, found first

@@ -5,7 +5,7 @@ It takes longer. Use it with another version of Cython, or to rule out the fast 
 
 from __future__ import annotations
 
-from base_build import BaseBuild
+from base_build import SAME_RESULTS, BaseBuild
 from compiler import CORES
 from Cython.Build import cythonize
 from sources import DIRECTIVES
@@ -20,5 +20,6 @@ class PlainBuild(BaseBuild):
         )
         for extension, result in zip(self.extensions, translated, strict=True):
             extension.sources, extension.depends = result.sources, result.depends
+            extension.extra_compile_args = SAME_RESULTS
         self.parallel = self.parallel or CORES
         super().build_extensions()

@@ -16,12 +16,12 @@
 #include <immintrin.h>
 
 #define SHOAL_HAS_X86
-#define SHOAL_AVX2 __attribute__((target("avx2,fma,popcnt")))
+#define SHOAL_AVX2 __attribute__((target("avx2,popcnt")))
 
-/* Whether the processor has AVX2, FMA and POPCNT, and the kernel keeps their registers. */
+/* Whether the processor has AVX2 and POPCNT, and the kernel keeps their registers. */
 static inline int shoal_has_avx2(void) {
     unsigned a, b, c, d, kept_low, kept_high;
-    if (!__get_cpuid(1, &a, &b, &c, &d) || (c & (1u << 12 | 1u << 23 | 1u << 27)) != (1u << 12 | 1u << 23 | 1u << 27))
+    if (!__get_cpuid(1, &a, &b, &c, &d) || (c & (1u << 23 | 1u << 27)) != (1u << 23 | 1u << 27))
         return 0;
     __asm__ volatile("xgetbv" : "=a"(kept_low), "=d"(kept_high) : "c"(0));
     return (kept_low & 6) == 6 && __get_cpuid_count(7, 0, &a, &b, &c, &d) && (b & 1u << 5);
