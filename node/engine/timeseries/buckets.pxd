@@ -52,4 +52,5 @@ cdef void begin_bucket(Bucket* bucket, Sample previous, int64_t edge) noexcept n
 cdef void add_samples(Bucket* bucket, const Sample* samples, size_t count, bint weighs) noexcept nogil
 cdef bint has_samples(const Bucket* bucket, int aggregator) noexcept nogil
 cdef bint loses_digits(const Bucket* bucket) noexcept nogil
+cdef double same_nan(double value) noexcept nogil
 cdef double aggregate(const Bucket* bucket, int aggregator, Sample following, int64_t edge) noexcept nogil

@@ -131,6 +131,11 @@ cdef double _variance(const Bucket* bucket, bint of_sample) noexcept nogil:
     return 0 if deviations < 0 or bucket.count == 1 else deviations / (count - of_sample)
 
 
+cdef double same_nan(double value) noexcept nogil:
+    """For a result that is stored. An overflow can lead to a NaN, whose sign depends on the processor."""
+    return NAN if isnan(value) else value
+
+
 cdef double aggregate(const Bucket* bucket, int aggregator, Sample following, int64_t edge) noexcept nogil:
     """Returns a bucket's aggregated value.
 

@@ -34,7 +34,7 @@ from node.engine.files.reading cimport Input, reply_error
 from node.engine.files.steps cimport ends_step
 from node.engine.timeseries.buckets cimport (
     AVG, COUNT, COUNT_ALL, COUNT_NAN, FIRST, LAST, MAX, MIN, NO_TIME, RANGE, STD_P, SUM, TWA, VAR_S, Bucket, Grid, aggregate,
-    bucket_last, bucket_start, has_samples, later,
+    bucket_last, bucket_start, has_samples, later, same_nan,
 )
 from node.engine.timeseries.chunks cimport (
     COMPRESSED_BYTES_MAX, SAMPLE_BITS, SAMPLES_MAX, Chunk, Sample, Tail, bits_of, checked_chunk, double_from, next_part, stream_of,
@@ -95,7 +95,7 @@ cdef void _save_line(Buffer* out, const Rule* rule) noexcept nogil:
     """The state of TWA."""
     cdef const Bucket* bucket = &rule.bucket
     cdef int64_t start = max(rule.start, 0)
-    put_double(out, bucket.area)
+    put_double(out, same_nan(bucket.area))
     put_number(out, bucket.last.time)
     put_double(out, bucket.last.value)
     put_number(out, start)

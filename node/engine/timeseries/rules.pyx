@@ -20,7 +20,7 @@ from node.engine.core.table cimport hash_of, preserve, record_at
 from node.engine.keyspace.slots cimport table_at
 from node.engine.timeseries.buckets cimport (
     COUNT, COUNT_NAN, NO_TIME, STD_P, TWA, VAR_S, Bucket, add_samples, aggregate, begin_bucket, bucket_last, bucket_start,
-    has_samples, later, loses_digits,
+    has_samples, later, loses_digits, same_nan,
 )
 from node.engine.timeseries.labels cimport is_same
 from node.engine.timeseries.ranges cimport (
@@ -152,7 +152,7 @@ cdef double _open_value(const Series* series, const Rule* rule, Sample following
         bucket.shifted_sum, bucket.shifted_squares = bucket.sum, bucket.squares
         if again.bucket.count == bucket.count:
             bucket = again.bucket
-    return aggregate(&bucket, rule.aggregator, following, later(bucket_last(rule.grid, rule.start), 1))
+    return same_nan(aggregate(&bucket, rule.aggregator, following, later(bucket_last(rule.grid, rule.start), 1)))
 
 
 cdef void _write(Series* target, Sample sample) noexcept nogil:

@@ -12,7 +12,7 @@ a chunk are contiguous, because a search reads about ten vectors for each list o
 Source: Redis 8's page on vector sets, and VEMB … RAW there, for the forms.
 """
 
-from libc.math cimport fabsf, roundf, sqrtf
+from libc.math cimport NAN, fabsf, isfinite, isnan, roundf, sqrtf
 from libc.stdint cimport int8_t, int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
@@ -252,6 +252,10 @@ cdef float give_form(int form, float* vector, uint32_t dimensions, char* to, flo
         length = sqrtf(square)
         for at in range(dimensions):
             vector[at] /= length
+    if not isfinite(length):  # the sign of a computed NaN depends on the processor
+        length = NAN if isnan(length) else length
+        for at in range(dimensions):
+            vector[at] = NAN if isnan(vector[at]) else vector[at]
     peak[0] = 0
     if form == FLOATS:
         memcpy(to, vector, dimensions * sizeof(float))
@@ -267,7 +271,7 @@ cdef float give_form(int form, float* vector, uint32_t dimensions, char* to, flo
         peak[0] = greatest
         scale = <float> 127 / greatest if greatest else 0
         for at in range(dimensions):
-            to[at] = <char> <int8_t> roundf(vector[at] * scale) if greatest else 0
+            to[at] = <char> <int8_t> roundf(vector[at] * scale) if scale and isfinite(scale) else 0
     return length
 
 
