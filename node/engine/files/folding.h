@@ -39,6 +39,6 @@ __attribute__((target("pclmul"))) static void shoal_fold(
 #else
 
 #define shoal_can_fold() 0
-#define shoal_fold(data, blocks, crc, powers, folded) ((void) 0)
+#define shoal_fold(data, blocks, crc, powers, folded) __builtin_unreachable()
 
 #endif
