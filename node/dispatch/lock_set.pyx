@@ -14,7 +14,7 @@ from cpython.object cimport PyObject
 from node.base.atomics cimport peek_int64
 from node.base.borrowed cimport bytearray_data, is_instance, list_item, list_len
 from node.base.parallel cimport ensure_node_lock, give_node_lock, this_thread
-from node.base.state cimport ASYNC_LOADING, BUSY, IMPORT_MODE, LOADING, PAUSED, REPLICA_BEHIND, SLOTS_HELD
+from node.base.state cimport ASYNC_LOADING, BUSY, IMPORT_MODE, LOADING, PAUSED, REPLICA_BEHIND, SLOTS_HELD, SLOTS_RESERVED
 from node.client.modes cimport NO_SLOT
 from node.client.topics cimport Interest
 from node.dispatch.checks cimport SERVED
@@ -53,7 +53,9 @@ cdef class LockSet:
         """Why none of the client's requests may run in parallel now; GRANTED if they may."""
         cdef Py_ssize_t at
         if client.postponed is not None:
-            return SNAPSHOT if client.is_postponed_by_snapshot else MODE
+            if client.is_postponed_by_snapshot:
+                return SNAPSHOT
+            return MODE if self._state.flags & (MODES | SLOTS_RESERVED) else COMMAND
         if client.intercept is not None or client.intercept_many is not None or client.moves_slots:
             return MODE
         for at in range(list_len(self._effects.log.sinks)):

@@ -230,3 +230,11 @@ def test_writes_are_refused_once_nothing_is_left_to_evict(node):
     replies = at_once(*[partial(pipeline, node.connect(), *each) for each in writes])
     assert {str(reply)[:4] for each in replies for reply in each} == {"2001", "OOM "}
     assert client.call("KEYS", "volatile*") == []
+
+
+def test_a_read_that_runs_again_at_its_timeout_counts_as_a_command(node):
+    """For time under `mode`, the doctor would suggest looking for MONITOR."""
+    client = node.connect()
+    assert client.call("TS.READ", "series", "-", "BLOCK", 1, 1) == []
+    assert info(client, "threads")["exclusive_usec_mode"] == "0"
+    assert "ts.read" in ran_alone(client)
