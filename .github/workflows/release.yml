@@ -56,8 +56,9 @@ jobs:
     needs: version
     strategy:
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
-    runs-on: ubuntu-24.04
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     container:
       image: python:${{ matrix.python }}-bookworm  # its glibc is older than the runner's
@@ -70,13 +71,18 @@ jobs:
       - run: .ci/smoke dist/*.whl
       - uses: actions/upload-artifact@v7
         with:
-          name: release-wheel-${{ matrix.python }}
+          name: release-wheel-${{ matrix.python }}-${{ runner.arch }}
           path: dist/
           if-no-files-found: error
 
   image:
     needs: version
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        include:
+          - {architecture: amd64, runner: ubuntu-24.04}
+          - {architecture: arm64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v6
@@ -93,15 +99,46 @@ jobs:
       - name: Save the image
         run: |
           mkdir dist
-          docker save "shoal:${GITHUB_REF_NAME#v}" | gzip > "dist/shoal-image-${GITHUB_REF_NAME#v}-amd64.tar.gz"
+          docker save "shoal:${GITHUB_REF_NAME#v}" | gzip > "dist/shoal-image-${GITHUB_REF_NAME#v}-${{ matrix.architecture }}.tar.gz"
       - uses: actions/upload-artifact@v7
         with:
-          name: release-image
+          name: release-image-${{ matrix.architecture }}
+          path: dist/
+          if-no-files-found: error
+
+  # Joins the images that were tested. It compiles nothing, so it needs no emulator.
+  multi-architecture-image:
+    needs: image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: release-image-*
+          merge-multiple: true
+      - name: Use the image store that holds several architectures under one name
+        run: |
+          echo '{"features": {"containerd-snapshotter": true}}' | sudo tee /etc/docker/daemon.json
+          sudo systemctl restart docker
+      - name: Join the images
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          for architecture in amd64 arm64; do
+            docker load --input "shoal-image-$version-$architecture.tar.gz"
+            docker tag "shoal:$version" "shoal:$architecture"
+          done
+          echo "FROM shoal:\$TARGETARCH" | docker build --platform linux/amd64,linux/arm64 --tag "shoal:$version" -
+          docker run --rm --network none --entrypoint ctl "shoal:$version" --version
+          mkdir dist
+          docker save "shoal:$version" | gzip > "dist/shoal-image-$version.tar.gz"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: release-multi-architecture-image
           path: dist/
           if-no-files-found: error
 
   publish:
-    needs: [ci, sdist, wheels, image]
+    needs: [ci, sdist, wheels, image, multi-architecture-image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

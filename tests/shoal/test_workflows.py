@@ -34,3 +34,14 @@ def test_every_supported_python_gets_a_wheel() -> None:
     minors = [int(each) for each in re.findall(r"Python :: 3\.(\d+)", (ROOT / "pyproject.toml").read_text())]
     supported = [f"3.{minor}" for minor in range(min(minors), max(minors) + 1)]
     assert JOBS["wheels"]["strategy"]["matrix"]["python"] == supported
+
+
+def test_wheels_and_images_are_built_on_both_architectures() -> None:
+    runners = ["ubuntu-24.04", "ubuntu-24.04-arm"]
+    assert JOBS["wheels"]["strategy"]["matrix"]["runner"] == runners
+    assert [each["runner"] for each in JOBS["image"]["strategy"]["matrix"]["include"]] == runners
+    assert JOBS["wheels"]["runs-on"] == JOBS["image"]["runs-on"] == "${{ matrix.runner }}"
+
+
+def test_nothing_is_published_unless_every_job_passes() -> None:
+    assert {"version", *JOBS["publish"]["needs"], "publish"} == JOBS.keys()
