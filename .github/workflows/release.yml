@@ -28,9 +28,9 @@ jobs:
             exit 1
           fi
 
-  ci:
+  tests:
     needs: version
-    uses: ./.github/workflows/ci.yml
+    uses: ./.github/workflows/nightly.yml
 
   sdist:
     needs: version
@@ -138,7 +138,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [ci, sdist, wheels, image, multi-architecture-image]
+    needs: [tests, sdist, wheels, image, multi-architecture-image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
