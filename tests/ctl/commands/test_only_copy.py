@@ -320,7 +320,7 @@ def test_a_drill_that_ends_before_the_election_keeps_earlier_keys(ctl: Any, crea
     with begun(replace(ctl, group="drill"), "kill", str(port), *BRIEFLY) as drill:
         wait_until(lambda: not ctl.cluster.nodes[0].running, "it is killed")
         drill.terminate()
-        drill.communicate()
+        drill.finish(status=None)
     assert send(port, "GET b") == "kept"
 
 

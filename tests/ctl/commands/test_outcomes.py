@@ -410,7 +410,7 @@ def test_the_dashboard_finishes_the_change_that_was_chosen(ctl: Any, create: Cre
         journal.close()
     other, chosen = sorted(journal.path for journal in journals)
     with begun(ctl, "dashboard", "--allow-changes", "--no-browser", TMPDIR=str(ctl.directory)) as page:
-        url = page.stdout.readline().strip()
+        url = page.wait_for("http://").strip()
         post(url + "changes/resume", journal=chosen.name)
         wait_until(lambda: not (other.exists() and chosen.exists()), "one is finished")
         assert other.exists()
@@ -420,14 +420,14 @@ def test_the_dashboard_finishes_the_change_that_was_chosen(ctl: Any, create: Cre
         post(url + "changes/rollback")
         wait_until(lambda: not other.exists(), "a request needs no journal")
         page.terminate()
-        page.communicate()
+        page.finish(status=None)
 
 
 def test_the_dashboard_changes_the_cluster_that_it_shows(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     options = (f"--addr={port + 1}", "--allow-changes", "--no-browser", "--interval=0.5")
     with begun(ctl, "dashboard", *options, TMPDIR=str(ctl.directory)) as page:
-        url = page.stdout.readline().strip()
+        url = page.wait_for("http://").strip()
         ctl("remove-node", str(port + 1), "--yes")
         other = replace(ctl, directory=ctl.directory.parent / "other")
         other("create", "--nodes=1", "--replicas=0", f"--base-port={port + 1}")

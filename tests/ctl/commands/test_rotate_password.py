@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
@@ -19,7 +18,7 @@ from applications import Application, takes
 from ctl.execute.autopilot_status import REPORTS
 from ctl.plan.passwords import hash_of
 from programs import program
-from verbs import DEADLINE_S, read_until
+from verbs import RunningVerb
 from verbs import begun as begun_verb
 from waiting import PACE_S, wait_until
 
@@ -33,7 +32,7 @@ def create(ctl: Any, port: int, *options: str, nodes: int = 6) -> list[int]:
     return [port + number for number in range(nodes)]
 
 
-def begun(ctl: Any, *args: str) -> AbstractContextManager[subprocess.Popen[str]]:
+def begun(ctl: Any, *args: str) -> AbstractContextManager[RunningVerb]:
     """This verb or another, in a process of its own."""
     return begun_verb(ctl, *(args or ("rotate-password", *QUIET)), SHOAL_NEW_PASSWORD=NEW)
 
@@ -53,11 +52,10 @@ def test_clients_see_no_error_and_a_restart_keeps_the_new_password(
     ports = create(ctl, free_run(6), "--server", command)
     application = Application(ports, {"password": OLD})
     with application.at_work(), begun(ctl) as changing:
-        read_until(changing, "use the old password: ")
+        changing.wait_for("use the old password: ")
         wait_until(lambda: all(takes(port, NEW) for port in ports), "all nodes take the new password")
         application.login = {"password": NEW}
-        said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 0, said
+        said = changing.finish()
     assert not any(takes(port, OLD) for port in ports)
     with Redis(port=ports[0], password=NEW) as client:
         settings = client.config_get("*auth") | client.config_get("requirepass")
@@ -86,8 +84,7 @@ def test_rotation_survives_a_stopped_node_and_a_failover(ctl: Any, free_run: Cal
         wait_until(lambda: takes(ports[3], NEW), "the one that was down has it, too")
         assert changing.poll() is None, "billing uses the old one"
         client.close()
-        said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 0, said
+        said = changing.finish()
     assert f"127.0.0.1:{ports[3]} does not answer" in said
     assert not any(takes(port, OLD) for port in ports)
     wait_until(lambda: "cluster ok" in ctl("status"), "all replicas follow")
@@ -100,15 +97,14 @@ def test_rotation_follows_all_nodes_to_new_addresses(ctl: Any, free_run: Callabl
         clients = [stack.enter_context(Redis(port=port, password=OLD)) for port in ports]
         assert all(client.ping() for client in clients)
         changing = stack.enter_context(begun(ctl))
-        read_until(changing, "use the old password: ")
+        changing.wait_for("use the old password: ")
         for client, port in zip(clients, ports, strict=True):
             client.config_set("port", port + 2)
             client.client_kill_filter(_type="normal", skipme=True)
             wait_until(partial(is_asked_at, client, port + 2), "ctl has found the node")
         for client in clients:
             client.close()
-        said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 0, said
+        changing.finish()
     assert not any(takes(port + 2, OLD) for port in ports)
 
 
@@ -126,7 +122,7 @@ def test_the_autopilot_is_named_without_its_status(ctl: Any, free_run: Callable[
     with Redis(port=port, password=OLD, client_name=f"{REPORTS}:%7B%22who%22%7D") as client:
         client.ping()
         with begun(ctl) as changing:
-            read_until(changing, "the old password: shoal-ctl:autopilot at 127.0.0.1:")
+            changing.wait_for("the old password: shoal-ctl:autopilot at 127.0.0.1:")
 
 
 def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callable[[int], int]) -> None:
@@ -135,10 +131,9 @@ def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callabl
     with Redis(port=ports[0], password=OLD, client_name="billing") as client:
         client.ping()
         with begun(ctl) as changing:
-            read_until(changing, "1 connection uses the old password: billing at 127.0.0.1:")
+            changing.wait_for("1 connection uses the old password: billing at 127.0.0.1:")
             changing.send_signal(signal.SIGINT)
-            said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 130
+            said = changing.finish(status=130)
         assert "stopped, and both passwords work" in said
         [journal] = journals.iterdir()
         assert NEW not in journal.read_text()
@@ -151,10 +146,10 @@ def test_rotation_is_stopped_resumed_and_rolled_back(ctl: Any, free_run: Callabl
     with Redis(port=ports[0], password=NEW, client_name="mailing") as client:
         client.ping()
         with begun(ctl, "rollback", "--yes") as undoing:
-            read_until(undoing, "1 connection uses the new password: mailing at 127.0.0.1:")
+            undoing.wait_for("1 connection uses the new password: mailing at 127.0.0.1:")
             assert takes(ports[0], NEW), "mailing is not locked out"
             client.close()
-            assert undoing.wait(DEADLINE_S) == 0
+            undoing.finish()
     assert not any(takes(port, NEW) for port in ports)
     assert all(takes(port, OLD) for port in ports)
     assert list(journals.iterdir()) == []
@@ -183,7 +178,7 @@ def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
     with application.at_work(), begun(ctl, "rotate-password", "app", *QUIET) as changing:
         wait_until(lambda: all(takes(port, NEW, "app") for port in ports), "all nodes take the new password")
         application.login = {"username": "app", "password": NEW}
-        assert changing.wait(DEADLINE_S) == 0
+        changing.finish()
     ctl("stop")
     ctl("start")
     for port in ports:
@@ -213,8 +208,7 @@ def test_a_refused_client_restores_the_old_password_on_servers_without_login_tra
     thread.start()
     try:
         with begun(ctl, "rotate-password", "--quiet-for", "3", "--yes") as changing:
-            said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 1
+            said = changing.finish(status=1)
         assert "the old password was restored, because these clients were refused without it: " in said
         assert "Give the client the new password, then `ctl cluster resume`." in said
         assert all(takes(port, password) for port in ports for password in (OLD, NEW))
@@ -265,9 +259,9 @@ def test_start_names_the_rotation_that_a_node_has_missed(
     verb("create", f"--base-port={port}", "--replicas=1", *shape, *secret)
     verb("stop", str(port + 1))
     with begun(verb) as changing:
-        read_until(changing, f"waiting: 127.0.0.1:{port + 1} does not answer")
+        changing.wait_for(f"waiting: 127.0.0.1:{port + 1} does not answer")
         changing.send_signal(signal.SIGINT)
-        changing.communicate(timeout=DEADLINE_S)
+        changing.finish(status=130)
     assert "has missed an unfinished password rotation" in verb("start", status=1)
     verb("resume")
     verb("start")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import resource
 import secrets
 import subprocess
-import sys
 from itertools import count
 from typing import Any
 
@@ -18,6 +17,7 @@ from ctl.execute.local.node_files import FormerFiles
 from ctl.execute.lock import KEY, Lease, LockKey, LockOwner
 from programs import program
 from small_clusters import Create, send
+from verbs import begun
 from waiting import wait_until
 
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
@@ -172,18 +172,18 @@ def test_only_repairs_start_during_a_drill(
     port, said = create(2, 0), []
 
     async def others(_: DrillRunner) -> None:
-        for verb in (
-            f"cluster reshard --from {port} --to {port + 1} --slots 1",
-            "cluster upgrade --allow-outage --dry-run",
-            "drill kill --duration 0.1",
-            "cluster set-config timeout 77",
+        for group, verb in (
+            (ctl, f"reshard --from {port} --to {port + 1} --slots 1"),
+            (ctl, "upgrade --allow-outage --dry-run"),
+            (drill, "kill --duration 0.1"),
+            (ctl, "set-config timeout 77"),
         ):
-            command = [sys.executable, "-m", "ctl.cli", *verb.split(), "--yes", f"--dir={ctl.directory}"]
-            said.append((await trio.run_process(command, capture_stderr=True, check=False)).stderr)
+            with begun(group, *verb.split(), "--yes") as other:
+                said.append(await trio.to_thread.run_sync(other.finish, None))
 
     monkeypatch.setattr(DrillRunner, "_warm_up", others)
     drill(*KILL)
-    assert [b"running here: drill" in each for each in said] == [True, True, True, False], said
+    assert ["running here: drill" in each for each in said] == [True, True, True, False], said
     ctl(*UPGRADE, "--dry-run")
 
 

@@ -27,6 +27,7 @@ from ctl.drill.plan.records import DrillRecords
 from ctl.errors import CtlError
 from ctl.execute.autopilot_status import HOLDS
 from ctl.execute.local import cluster as local
+from verbs import begun
 from waiting import wait_until, wait_until_async
 
 NODE_TIMEOUT_MS = 3000  # also the sentinels' down-after-milliseconds
@@ -44,9 +45,14 @@ class Drills:
     """`ctl drill …` for one cluster of six."""
 
     directory: Path
+    group = "drill"
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {"SHOAL_DIR": str(self.directory)}
 
     def __call__(self, *args: str, status: int = 0) -> str:
-        result = CliRunner().invoke(cli, ["drill", *args], env={"SHOAL_DIR": str(self.directory)})
+        result = CliRunner().invoke(cli, [self.group, *args], env=self.environment)
         assert not isinstance(result.exception, Exception), result.exc_info
         assert result.exit_code == status, result.output
         return result.output
@@ -352,18 +358,14 @@ def test_ctrl_c_heals_first_and_then_reports(shoal: Drills, tmp_path: Path) -> N
 
 def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> None:
     history = tmp_path / "history"
-    args = ["drill", "slow-disk", "--delay-ms", "1", "--duration", "600", "--history", str(history), *QUICK]
-    env = {**os.environ, "SHOAL_DIR": str(shoal.directory)}
+    args = ["slow-disk", "--delay-ms", "1", "--duration", "600", "--history", str(history), *QUICK]
 
     def has_fault_and_log_line() -> bool:
         assert process.poll() is None
         return any(mark.kind == "switch" for mark in read_history(history).marks)
 
-    with subprocess.Popen([sys.executable, "-m", "ctl.cli", *args], env=env) as process:
-        try:
-            wait_until(has_fault_and_log_line, "the fault is recorded", not_yet=CtlError)
-        finally:
-            process.kill()
+    with begun(shoal, *args) as process:
+        wait_until(has_fault_and_log_line, "the fault is recorded", not_yet=CtlError)
     for port in shoal.ports:
         with Redis(port=port) as node:
             node.execute_command("DEBUG", "FAULT", "HEAL")
@@ -384,24 +386,23 @@ def test_a_pause_ends_with_a_killed_ctl(shoal: Drills, by_command: bool) -> None
     with Redis(port=shoal.ports[0]) as node:
         port = int(node.info("replication").get("master_port", shoal.ports[0]))
     [pid] = [each.process.pid for each in cluster.nodes if each.process and each.port == port]
-    args = ["drill", "pause", str(port), "--duration", "600", *QUICK]
+    args = ["pause", str(port), "--duration", "600", *QUICK]
     if by_command:
         args += ["--fault-command", f"kill -STOP {pid}", "--heal-command", f"kill -CONT {pid}"]
 
     def is_paused() -> bool:
         return "(stopped)" in Path(f"/proc/{pid}/status").read_text()
 
-    env = {**os.environ, "SHOAL_DIR": str(shoal.directory)}
-    with subprocess.Popen([sys.executable, "-m", "ctl.cli", *args], env=env) as process:
+    with begun(shoal, *args) as process:
         try:
             wait_until(is_paused)
             process.kill()
             wait_until(lambda: not is_paused(), "the node resumes")
         finally:
-            process.kill()
             os.kill(pid, signal.SIGCONT)
     flush = ["cluster", "call", "--node", "primaries", "FLUSHALL", "--yes"]
-    wait_until(lambda: not CliRunner().invoke(cli, flush, env=env).exit_code, "the test keys are removed")
+    run = CliRunner(env=shoal.environment).invoke
+    wait_until(lambda: not run(cli, flush).exit_code, "the test keys are removed")
 
 
 def test_rolling_restart_of_redis_servers_loses_nothing(redis: Drills) -> None:

@@ -14,7 +14,7 @@ from redis import Redis
 from applications import Application, takes
 from ctl.execute.fleet import Fleet
 from programs import program
-from verbs import DEADLINE_S, begun, read_until
+from verbs import begun
 from waiting import wait_until
 from watching import DOWN_AFTER_MS, kill_primary, primary_client, problems
 
@@ -49,11 +49,10 @@ def test_rotation_causes_no_client_error_or_failover_and_survives_a_restart(
     everybody = [*servers, *sentinels]
     application = Application(everybody, {"password": OLD}, partial(primary_client, sentinels))
     with application.at_work(), begun(watched, "rotate-password", *QUIET, SHOAL_NEW_PASSWORD=NEW) as changing:
-        read_until(changing, "the old password: ")  # it waits for the clients
+        changing.wait_for("the old password: ")  # it waits for the clients
         wait_until(lambda: all(takes(port, NEW) for port in everybody), "all take the new one")
         application.take_up({"password": NEW})
-        said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 0, said
+        said = changing.finish()
     assert not any(takes(port, OLD) for port in everybody)
     assert epoch(watched) == 0
     watched("stop")
@@ -83,8 +82,7 @@ def test_a_fail_over_and_a_sentinel_that_was_down(watched: Any, free_run: Callab
         wait_until(lambda: takes(servers[0], NEW), "and so has the old primary", not_yet=Disconnected)
         assert changing.poll() is None, "billing uses the old one"
         client.close()
-        said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 0, said
+        said = changing.finish()
     assert f"127.0.0.1:{sentinels[2]} does not answer" in said
     assert not any(takes(port, OLD) for port in (*servers, *sentinels))
     assert epoch(watched) == after
@@ -101,10 +99,9 @@ def test_rotation_is_stopped_resumed_and_rolled_back(
     with Redis(port=servers[0], password=OLD, client_name="billing") as client:
         client.ping()
         with begun(watched, "rotate-password", *QUIET, SHOAL_NEW_PASSWORD=NEW) as changing:
-            read_until(changing, "1 connection uses the old password: billing at 127.0.0.1:")
+            changing.wait_for("1 connection uses the old password: billing at 127.0.0.1:")
             changing.send_signal(signal.SIGINT)
-            said, _ = changing.communicate(timeout=DEADLINE_S)
-        assert changing.returncode == 130
+            said = changing.finish(status=130)
         assert "stopped, and both passwords work" in said
         assert "`ctl sentinel resume` continues" in said
         [journal] = (watched.directory / "ctl-journal").iterdir()
