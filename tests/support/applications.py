@@ -16,6 +16,8 @@ from redis.retry import Retry
 
 from waiting import PACE_S, wait_until
 
+GAP_S = 5 * PACE_S
+
 
 @dataclass
 class Application:
@@ -44,13 +46,13 @@ class Application:
             connect = self.connect or partial(RedisCluster, host="127.0.0.1", port=self.ports[0])
             with connect(**login) as client:
                 # It changes last: ctl waits for this connection, and may not see the other client's.
-                while not ended.wait(PACE_S) and (login is self.login or self.taken[1] is not self.login):
+                while not ended.wait(GAP_S) and (login is self.login or self.taken[1] is not self.login):
                     client.incr(f"key:{self.done[0] % 300}")
                     self.done[0] += 1
                     self.taken[0] = login
 
     def come_and_go(self, ended: threading.Event) -> None:
-        while not ended.wait(PACE_S):
+        while not ended.wait(GAP_S):
             port = self.ports[self.done[1] % len(self.ports)]
             login = self.login
             with Redis("127.0.0.1", port, client_name="billing", **login) as client:
