@@ -184,7 +184,7 @@ def test_maxmemory_holds_for_a_queue_that_has_pushed_the_cache_out() -> None:
             with suppress(redis.OutOfMemoryError):
                 cache.mset({f"{turn}:{number}": "x" for number in range(500)})
                 queue.mset({f"{turn}:{number}": random.randbytes(1000) for number in range(50)})
-        assert queue.dbsize() < 8000
+        assert 2000 < queue.dbsize() < 8000
 
 
 @pytest.mark.parametrize("file", ["RDB", "AOF"])

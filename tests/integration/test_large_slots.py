@@ -102,15 +102,28 @@ def test_comparing_old_keys_evicts_none(shards):
 @pytest.mark.parametrize("request_", ["DBSIZE", "KEYS *", "SCAN 0 COUNT 1000000", "RANDOMKEY"])
 @pytest.mark.parametrize(("count", "clients", "room_mb"), [(300_000, 30, 110), (30_000, 200, 40)])
 def test_many_requests_for_all_keys_at_once(shards, request_, count, clients, room_mb):
+    """All may be refused. The node must survive, and serve the request once it has memory again."""
+    line = request_.replace("SCAN 0", f"SCAN {SLOT}")
+
+    def check(reply) -> None:
+        if request_ == "RANDOMKEY":
+            assert reply.startswith(b"{a}")
+        elif request_ == "DBSIZE":
+            assert reply == count
+        else:
+            assert len(reply[1] if "SCAN" in request_ else reply) == count
+
     shards.fill(count, 10)
     if "SCAN" not in request_:  # it would wait for the slot
         shards.open_slot()
     connections = [shards.proxy.connection_pool.get_connection() for _ in range(clients)]
     with shards.short_of_memory(room_mb):
         for connection in connections:
-            connection.send_command(request_.replace("SCAN 0", f"SCAN {SLOT}"))
+            connection.send_command(line)
         for connection in connections:
             with suppress(redis.OutOfMemoryError, redis.ConnectionError):  # see docs/memory-limits.md
-                reply = connection.read_response()
-                assert reply == count if request_ == "DBSIZE" else reply
+                check(connection.read_response())
         assert shards.client.dbsize() == count
+    connection = shards.proxy.connection_pool.get_connection()
+    connection.send_command(line)
+    check(connection.read_response())

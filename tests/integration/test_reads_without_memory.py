@@ -382,10 +382,14 @@ def test_the_replies_of_many_clients_add_up_and_writes_keep_theirs(ready_node, s
     wait_until(lambda: b"blocked_clients:300" in call("INFO", "clients"))
     with room_of(node.process.pid, 30 * MB):
         call("CLIENT", "UNPAUSE")
+        served = 0
         for client in clients:
             assert client.reply() == job
             for _ in range(count):
-                assert isinstance(reply := client.reply(), list) or str(reply).startswith("OOM")
+                reply = client.reply()
+                assert isinstance(reply, list) or str(reply).startswith("OOM")
+                served += isinstance(reply, list)
+        assert served, "the first reply has all the room"
         assert len(call("LRANGE", "k", 0, -1)) == size // 1000
 
 
@@ -416,6 +420,7 @@ def test_the_replies_of_commands_that_are_not_read_only_add_up_too(ready_node, r
         replies = [[client.reply() for _ in range(1 + len(lines))][-1] for client in clients]
     errors = [str(reply) for reply in replies if isinstance(reply, Exception)]
     assert all("OOM" in error for error in errors)
+    assert len(errors) < len(clients), "the first reply has all the room"
     assert int(call("GET", "n") or 0) == (len(clients) - len(errors) if "INCR" in requests else 0)
     assert not isinstance(call("CLIENT", "LIST"), Exception)
 

@@ -19,6 +19,11 @@ def connect_many(cluster, count: int):
     return [cluster.connect(0, ("EXISTS", *KEYS)) for _ in range(count)]
 
 
+def unless_refused(replies: list) -> list:
+    assert all("OOM" in reply for reply in replies if isinstance(reply, str))
+    return [reply for reply in replies if not isinstance(reply, str)]
+
+
 @pytest.mark.parametrize(
     ("requests", "isolated"),
     [
@@ -36,12 +41,14 @@ def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
     admin.pipeline(*(("HSET", key + b"h", "t", "a", "v", VALUE) for key in KEYS))
     whole, clients = admin.pipeline(*requests)[-1], connect_many(cluster, 250)
     assert isinstance(whole, list)
-    with room_of(cluster.nodes[0].pid, 40 * MB):
+
+    def gather() -> list:
         for client in clients:
             client.post(*requests)
-        for client in clients:
-            reply = [client.next() for _ in requests][-1]
-            assert "OOM" in reply if isinstance(reply, str) else len(reply) == len(whole)
+        return unless_refused([[client.next() for _ in requests][-1] for client in clients])
+
+    with room_of(cluster.nodes[0].pid, 40 * MB):
+        assert {len(reply) for reply in wait_until(gather, "a client is served")} == {len(whole)}
     assert len(admin.pipeline(*requests)[-1]) == len(whole)
 
 
@@ -52,12 +59,17 @@ def test_transactions_that_share_no_slots_run_at_once(start_cluster):
     lists = [name for name in names if key_slot(name) < 5000][: len(clients)]
     counters = [name for name in names if key_slot(name) > 11_000]
     admin.pipeline(*(("RPUSH", name, *[VALUE] * 15) for name in lists))
-    with room_of(cluster.nodes[0].pid, 40 * MB):
+
+    def count_committed() -> int:
+        cluster.admins[2].ask("FLUSHALL")  # it has the counters
         for client, name, counter in zip(clients, lists, counters, strict=False):
             client.post(("MULTI",), ("INCR", counter), ("LRANGE", name, 0, -1), ("EXEC",))
-        for client in clients:
-            reply = [client.next() for _ in range(4)][-1]
-            assert "OOM" in reply if isinstance(reply, str) else reply == [1, [VALUE] * 15]
+        replies = unless_refused([[client.next() for _ in range(4)][-1] for client in clients])
+        assert all(reply == [1, [VALUE] * 15] for reply in replies)
+        return len(replies)
+
+    with room_of(cluster.nodes[0].pid, 40 * MB):
+        wait_until(lambda: count_committed() > 1, "several transactions commit")
 
 
 @pytest.mark.parametrize(
@@ -80,6 +92,7 @@ def test_pipelines_of_short_replies_that_are_read_late(start_cluster, request_):
         for client in clients:
             with suppress(ConnectionError):
                 assert all((reply := client.next()) == VALUE or "OOM" in reply for _ in range(count))
+        wait_until(lambda: admin.ask(*request_) == VALUE, "a client that reads is served")
     assert admin.ask(*request_) == VALUE
 
 
@@ -94,3 +107,6 @@ def test_the_waiting_requests_of_many_pipelines(start_cluster):
             with suppress(ConnectionError):
                 assert (reply := client.next()) == VALUE[:400] or "OOM" in reply
         assert admin.ask("PING") == b"PONG"
+        for client in clients:
+            client.socket.close()
+        wait_until(lambda: admin.ask("GET", "{a}") == VALUE[:400], "the remaining client is served")
