@@ -247,6 +247,8 @@ def test_transactions_are_atomic_on_replicas(pair: Pair) -> None:
     thread.start()
     try:
         for _ in range(6):
+            before = replica.client.get("a")
+            wait_until(lambda before=before: replica.client.get("a") != before, "transactions arrive")
             for _ in range(30):
                 a, b = replica.client.mget("a", "b")
                 assert a == b

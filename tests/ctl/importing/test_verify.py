@@ -22,6 +22,7 @@ from ctl.verify.execute.run import VerifyOptions, comparing
 from every_type import FAR_MS, fill
 from rdb_files import alternating_databases
 from shoal.testing import Cluster, Node, Server
+from waiting import wait_until
 
 STREAM = "XADD @ 1-1 f v; XADD @ 2-1 f v; XGROUP CREATE @ g 0; XCLAIM @ g c 0 1-1 TIME 5 RETRYCOUNT 1 FORCE"
 PLANTED = {  # key: the commands on both sides, those in the cluster alone, and the kind of difference
@@ -299,8 +300,10 @@ def counting(server: Server, key: str) -> Iterator[None]:
             while not stop.is_set():
                 client.incr(key)
 
+    before = server.call("GET", key)
     (thread := threading.Thread(target=write)).start()
     try:
+        wait_until(lambda: server.call("GET", key) != before, "the writes have begun")
         yield
     finally:
         stop.set()

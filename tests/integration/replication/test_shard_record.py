@@ -576,6 +576,8 @@ def test_planned_failovers_only_redirect_clients(new_shard: NewShard, replicas: 
                 wait_until(lambda node=node: fields(node, "INFO")["role"] == "master", "it is promoted")
                 shard.write(node)
                 wait_in_sync(*shard.nodes)
+            count = node.call("GET", "{k}count")
+            wait_until(lambda: node.call("GET", "{k}count") != count, "the last primary gets the writes")
         finally:
             is_over.set()
         for client in clients:

@@ -119,6 +119,7 @@ def test_random_expressions_give_a_value_or_a_clear_error(seed):
         [b"x", 1.0],
         {b"k": None},
     ]
+    evaluated = 0
     for _ in range(1500):
         text = bytearray(random_expression(rng, 3))
         if rng.random() < 0.2:
@@ -130,7 +131,9 @@ def test_random_expressions_give_a_value_or_a_clear_error(seed):
             results = at_once(expression.evaluate(columns, 4))
         except CommandError:
             continue
+        evaluated += 1
         for row, result in enumerate(results):
             assert result is None or (type(result) in (float, bytes, list, dict) and result == result), text
             alone = {name: [column[row]] for name, column in columns.items()}
             assert at_once(expression.evaluate(alone, 1)) == [result], text
+    assert evaluated > 100
