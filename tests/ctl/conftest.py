@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -15,10 +15,13 @@ from click.testing import CliRunner
 import unhurried  # noqa: F401
 from ctl.cli import cli
 from ctl.execute.local import cluster as local
+from ctl.execute.local import versions
 from ctl.execute.local.cluster import LocalCluster
+from ctl.execute.local.prefork import OWN_SERVER
 from ctl.plan.allocate import even_ranges
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from gossip.slots import SlotSet
+from node.base.version import SHOAL_VERSION
 from waiting import TIMEOUT_S
 
 VARIABLES = {
@@ -144,6 +147,19 @@ def _slow_nodes_are_awaited() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         for verb in ("status", "nodes"):
             patch.setattr(f"ctl.commands.{verb}.GLANCE_S", TIMEOUT_S)
+        yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _own_version_is_known() -> Iterator[None]:
+    """An upgrade would start Python to ask for it, once for each node. A ctl in its own process does."""
+
+    async def version_of(server: Sequence[str]) -> str | None:
+        return f"shoal {SHOAL_VERSION}" if tuple(server) == OWN_SERVER else await versions.version_of(server)
+
+    with pytest.MonkeyPatch.context() as patch:
+        for package in ("commands", "execute"):
+            patch.setattr(f"ctl.{package}.upgrade.version_of", version_of)
         yield
 
 
