@@ -10,7 +10,7 @@ import sys
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -39,22 +39,24 @@ class Counting(threading.Thread):
         super().__init__()
         self.client: Any = RedisCluster(host="127.0.0.1", port=port)
         self.acknowledged = dict.fromkeys(("{a}n", "{b}n", "{c}n", "{d}n"), 0)
+        self.lost: list[str] = []
         self.stopped = threading.Event()
 
     def run(self) -> None:
-        while not self.stopped.wait(PACE_S):
-            for key in self.acknowledged:
-                try:
-                    self.acknowledged[key] = self.client.incr(key)
-                except (RedisError, RedisClusterException):
-                    continue
+        while not self.stopped.wait(5 * PACE_S):
+            for key, before in self.acknowledged.items():
+                with suppress(RedisError, RedisClusterException):
+                    self.acknowledged[key] = count = self.client.incr(key)
+                    if count <= before:
+                        self.lost.append(f"{key}: {count} after {before}")
 
-    def lost(self) -> dict[str, int]:
-        self.stopped.set()
-        self.join()
-        kept = {key: int(self.client.get(key) or 0) for key in self.acknowledged}
-        self.client.close()
-        return {key: kept[key] for key, count in self.acknowledged.items() if kept[key] < count}
+    def wait_for_writes(self) -> None:
+        """Two of each counter, since the first may have been under way."""
+        before = dict(self.acknowledged)
+        wait_until(
+            lambda: self.lost or all(self.acknowledged[key] > count + 1 for key, count in before.items()),
+            "all shards take writes",
+        )
 
 
 @contextmanager
@@ -63,11 +65,14 @@ def counting(port: int) -> Iterator[None]:
     client = Counting(port)
     client.start()
     try:
+        client.wait_for_writes()
         yield
+        client.wait_for_writes()
     finally:
-        lost = client.lost()
-    assert lost == {}
-    assert all(client.acknowledged.values())
+        client.stopped.set()
+        client.join()
+        client.client.close()
+    assert client.lost == []
 
 
 def servers(ctl: Any) -> Counter[str]:
@@ -214,13 +219,13 @@ def test_a_ctl_that_is_killed_with_a_node_down(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str, way: str
 ) -> None:
     port = free_run(6)
-    ctl("create", "--base-port", str(port), "--server", redis_server_path)
+    ctl("create", "--base-port", str(port))
     with counting(port):
-        killed = signalled_upgrade(ctl, signal.SIGKILL, upgraded=2)
+        killed = signalled_upgrade(ctl, signal.SIGKILL, "--server", redis_server_path, upgraded=2)
         assert killed.returncode == -signal.SIGKILL, killed.stderr
         assert len(ctl.cluster.running) == 5
         done = ctl.json(way, "--yes")
-    assert servers(ctl) == ({"shoal": 6} if way == "resume" else {"redis": 6})
+    assert servers(ctl) == ({"redis": 6} if way == "resume" else {"shoal": 6})
     assert len(done["upgraded"]) >= 2
 
 
@@ -231,7 +236,8 @@ def test_resume_waits_until_a_shards_only_node_is_trusted_again(
     port = free_run(3)
     shape = ("--nodes", "3", "--replicas", "0", "--base-port", str(port))
     ctl("create", *shape, "--", "--cluster-node-timeout", "6000")
-    killed = signalled_upgrade(ctl, signal.SIGKILL, f"127.0.0.1:{port + 2}", "--allow-outage", upgraded=0)
+    options = ("--server", "shoal", f"127.0.0.1:{port + 2}", "--allow-outage")
+    killed = signalled_upgrade(ctl, signal.SIGKILL, *options, upgraded=0)
     assert killed.returncode == -signal.SIGKILL, killed.stderr
     with Redis(port=port) as client:
         wait_until(lambda: client.cluster("INFO")["cluster_state"] == "fail", "the node has failed")
@@ -242,11 +248,11 @@ def test_ctrl_c_waits_for_the_node_being_restarted(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
     port = free_run(6)
-    ctl("create", "--base-port", str(port), "--server", redis_server_path)
-    stopped = signalled_upgrade(ctl, signal.SIGINT, upgraded=1)
+    ctl("create", "--base-port", str(port))
+    stopped = signalled_upgrade(ctl, signal.SIGINT, "--server", redis_server_path, upgraded=1)
     assert stopped.returncode == 130, stopped.stderr
     assert "stopped; 2 of 6 nodes are upgraded" in stopped.stderr
-    assert servers(ctl) == {"shoal": 2, "redis": 4}
+    assert servers(ctl) == {"redis": 2, "shoal": 4}
     assert len(ctl.cluster.running) == 6
     assert len(ctl.json("rollback", "--yes")["upgraded"]) == 2
 
@@ -264,7 +270,7 @@ def signal_before_start(event, details):
             signal.raise_signal(number)
 
 sys.addaudithook(signal_before_start)
-cli(["cluster", "upgrade", "--yes", "--server", "shoal", *sys.argv[3:]])
+cli(["cluster", "upgrade", "--yes", *sys.argv[3:]])
 """
 
 
@@ -273,7 +279,8 @@ def signalled_upgrade(
 ) -> subprocess.CompletedProcess[str]:
     """Runs a ctl that gets a signal after `upgraded` nodes, between the stop and the start of the next.
 
-    It signals itself, since a node is down too briefly for another process to see that.
+    It signals itself, since a node is down too briefly for another process to see that. It has no fork
+    server, so an upgrade to redis-server costs much less than one to Shoal.
     """
     command = [sys.executable, "-c", SIGNALLED_UPGRADE, str(number), str(upgraded), *options]
     return subprocess.run(
