@@ -39,9 +39,14 @@ async def test_a_kill_at_any_step_loses_nothing_that_was_flushed(
     live, settings = tmp_path / "live", ArchiveSettings(keep_changes_s=1)
     kills: list[tuple[Path, int, int]] = []
     flushed = stored = 0
+    states: list[object] = []
 
     def kill(_: object = None) -> None:
-        kills.append((shutil.copytree(live, tmp_path / str(len(kills))), flushed, stored))
+        """Many steps change nothing, and a kill there would repeat an earlier one."""
+        state = {path: path.is_file() and path.read_bytes() for path in live.rglob("*")}, flushed, stored
+        if state not in states:
+            kills.append((shutil.copytree(live, tmp_path / str(len(kills))), flushed, stored))
+        states.append(state)
 
     def after_a_kill(function: Callable[..., None]) -> Callable[..., None]:
         def call(*args: object, **options: object) -> None:
