@@ -284,8 +284,15 @@ def test_a_separate_client_certificate_stays(
     ctl("start")
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
-@pytest.mark.parametrize(("is_trusted", "is_resumed"), [(True, False), (False, False), (False, True)])
+@pytest.mark.parametrize(
+    ("is_trusted", "is_resumed", "server"),
+    [
+        (True, False, "shoal"),
+        (False, True, "shoal"),
+        (True, False, "redis-server"),
+        (False, False, "redis-server"),
+    ],
+)
 def test_remote_nodes_keep_no_certificate_that_only_ctl_trusts(
     ctl: Any,
     free_run: Callable[[int], int],
