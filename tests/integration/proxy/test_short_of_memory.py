@@ -42,13 +42,16 @@ def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
     whole, clients = admin.pipeline(*requests)[-1], connect_many(cluster, 250)
     assert isinstance(whole, list)
 
-    def gather() -> list:
-        for client in clients:
+    def count_served(askers: list) -> int:
+        for client in askers:
             client.post(*requests)
-        return unless_refused([[client.next() for _ in requests][-1] for client in clients])
+        replies = unless_refused([[client.next() for _ in requests][-1] for client in askers])
+        assert all(len(reply) == len(whole) for reply in replies)
+        return len(replies)
 
     with room_of(cluster.nodes[0].pid, 40 * MB):
-        assert {len(reply) for reply in wait_until(gather, "a client is served")} == {len(whole)}
+        count_served(clients)  # may be 0: their unfinished replies can use up the room
+        wait_until(lambda: count_served(clients[:1]), "a client is served once it is alone")
     assert len(admin.pipeline(*requests)[-1]) == len(whole)
 
 
