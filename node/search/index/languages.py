@@ -1,17 +1,29 @@
-"""Stemming, by Snowball's algorithms."""
+"""Stemming, by Snowball's algorithms.
+
+snowballstemmer uses the C code of PyStemmer where that is installed, and otherwise its own Python code. Both
+are generated from the same definitions. The Python code takes 3 MiB, so only a node that needs it imports it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-
-import Stemmer
+from importlib.util import find_spec
 
 from node.base.errors import CommandError
 
-LANGUAGES = {name: number for number, name in enumerate(Stemmer.algorithms(), 1)}
 _WORD_BYTES_MAX = 128
-_NAMES = ["", *LANGUAGES]
+
+if find_spec("snowballstemmer") is None:  # stops the start, not the first index
+    raise ImportError("No module named 'snowballstemmer'")
+
+
+@cache
+def language_numbers() -> dict[str, int]:
+    """The languages that we offer, numbered from 1."""
+    import snowballstemmer
+
+    return {name: number for number, name in enumerate(snowballstemmer.algorithms(), 1)}
 
 
 def language_named(name: bytes) -> str:
@@ -19,7 +31,7 @@ def language_named(name: bytes) -> str:
     language = name.lower().decode("latin-1")
     if language == "chinese":
         raise CommandError(b"Chinese text is not supported: separate its words with spaces before storing it")
-    if language not in LANGUAGES:
+    if language not in language_numbers():
         raise CommandError(b"No such language")
     return language
 
@@ -27,7 +39,11 @@ def language_named(name: bytes) -> str:
 @cache
 def stemmer_of(language: str) -> Callable[[bytes], bytes]:
     """Takes a folded word. One that is very long or not UTF-8 is its own stem."""
-    stem_word = Stemmer.Stemmer(language, 0).stemWord
+    import snowballstemmer
+
+    stemmer = snowballstemmer.stemmer(language)
+    stemmer.maxCacheSize = 0  # PyStemmer's cache is of no use: an index stems each word once
+    stem_word = stemmer.stemWord
 
     def stem(word: bytes) -> bytes:
         if len(word) > _WORD_BYTES_MAX:
@@ -42,15 +58,16 @@ def stemmer_of(language: str) -> Callable[[bytes], bytes]:
 
 
 class Stems:
-    """The indexed words of each stem, except the stem itself. Languages are numbers: see LANGUAGES."""
+    """The indexed words of each stem, except the stem itself. Languages are numbers: see language_numbers."""
 
     def __init__(self) -> None:
         self.forms: dict[bytes, tuple[bytes, ...]] = {}
+        self._names = ["", *language_numbers()]
         self._languages: set[str] = set()
 
     def add(self, word: bytes, language: int) -> None:
-        self._languages.add(_NAMES[language])
-        stem = stemmer_of(_NAMES[language])(word)
+        self._languages.add(self._names[language])
+        stem = stemmer_of(self._names[language])(word)
         if stem != word and word not in (forms := self.forms.get(stem, ())):
             self.forms[stem] = (*forms, word)
 

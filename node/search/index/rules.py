@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.search.arguments import parse_number
 from node.search.expressions import parse_expression
-from node.search.index.languages import LANGUAGES
+from node.search.index.languages import language_numbers
 from node.search.index.reading import Source
 from node.search.index.schema import KEY, Schema
 
@@ -21,7 +21,7 @@ class IndexRules:
             if not prefixes or not prefix.startswith(prefixes[-1]):
                 prefixes.append(prefix)
         self.prefixes = tuple(prefixes)
-        self.language = LANGUAGES[schema.language]
+        self.language = language_numbers()[schema.language]
         self._schema = schema
         self._filter = None if schema.filter is None else parse_expression(schema.filter, {})
         names = [] if self._filter is None else [KEY, *self._filter.names]
@@ -41,5 +41,5 @@ class IndexRules:
             return None
         score = parse_number(values[schema.score_field] or b"") if schema.score_field is not None else None
         language = values[schema.language_field] if schema.language_field is not None else None
-        number = LANGUAGES.get((language or b"").lower().decode("latin-1"), self.language)
+        number = language_numbers().get((language or b"").lower().decode("latin-1"), self.language)
         return schema.score if score is None else score, number
