@@ -72,7 +72,7 @@ cdef bint _find() except -1:
     _is_looked_for = True
     path = os.fsencode(getattr(_ssl, "__file__", ""))  # empty if built into the interpreter
     library = dlopen(<const char*> path if path else NULL, RTLD_NOW | RTLD_NOLOAD)
-    if library == NULL or sys.implementation.name != "cpython" or sys.version_info >= (3, 15):
+    if library == NULL or sys.implementation.name != "cpython" or sys.version_info >= (3, 16):
         return False  # later versions may keep `ssl` elsewhere, see SslHandle
     SSL_read = <Read> dlsym(library, "SSL_read")
     SSL_write = <Write> dlsym(library, "SSL_write")
