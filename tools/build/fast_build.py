@@ -37,6 +37,7 @@ WARNINGS = [
     "-Wall",
     "-Wextra",
     "-Wno-misleading-indentation",  # gcc reads the file again for it, which took a twentieth of its time
+    "-Wno-missing-field-initializers",  # Cython leaves out the last field of Python 3.15's types, so it is 0
     # What effort.py causes: it writes the attributes of both gcc and clang, adds `inline` even where it
     # is there already, and leaves the parentheses of the branch hints that it removes.
     "-Wno-attributes",
