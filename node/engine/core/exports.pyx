@@ -18,5 +18,7 @@ cdef void* exported(module, bytes name) except NULL:
     cdef void* found = NULL if library == NULL else dlsym(library, name)
     if found == NULL:
         package = module.__spec__.name.partition(".")[0]
-        raise ImportError(f"this build of {package} does not export {name.decode()}; install {package} from PyPI")
+        # Built from its source, lz4 prefers the system's library, which may be too old.
+        how = "build it again with PYLZ4_USE_SYSTEM_LZ4=0" if package == "lz4" else f"install {package} from PyPI"
+        raise ImportError(f"this build of {package} does not export {name.decode()}; {how}")
     return found

@@ -63,10 +63,14 @@ def test_a_missing_module(damage: Callable[[Path], None], name: str, reason: str
         ),
         ("lua51.__file__ = _xxhash.__file__", "lupa does not export lua_gettop"),
         ("_xxhash.__file__ = lua51.__file__", "xxhash does not export XXH3_64bits"),
+        ("import lz4.block; lz4.block._block.__file__ = lua51.__file__", "with PYLZ4_USE_SYSTEM_LZ4=0"),
+        ("import sys; sys.modules['snowballstemmer'] = None", "No module named 'snowballstemmer'"),
     ],
-    ids=["trio", "lupa", "xxhash"],
+    ids=["trio", "lupa", "xxhash", "lz4", "snowballstemmer"],
 )
-def test_a_dependency_that_lacks_a_private_part(damage: str, reason: str, tmp_path: Path) -> None:
+def test_a_dependency_that_is_missing_or_lacks_a_private_part(
+    damage: str, reason: str, tmp_path: Path
+) -> None:
     imports = "from lupa import lua51; from xxhash import _xxhash; from node.__main__ import main"
     code = f"{imports}; {damage}; main()"
     command = [sys.executable, "-c", code, "--port", "0"]
