@@ -1,4 +1,4 @@
-# Two commands do everything on a machine that has Python 3.11 and make: `make up` and `make test`.
+# Two commands do everything on a machine that has Python 3.11 or newer and make: `make up` and `make test`.
 
 PYTHON ?= python3
 VENV := .venv
@@ -52,9 +52,10 @@ help:
 	@echo "make clean        remove the virtual environment and caches"
 
 $(VENV)/bin/python:
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 6))' 2> /dev/null \
+	  || { echo "error: $(PYTHON) is missing or too old; name another with PYTHON=/path/to/python3" >&2; exit 1; }
+	@$(PYTHON) tools/build/interpreter.py
 	@echo "Making an environment for Python in $(VENV) ..."
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-	  || { echo "Shoal needs Python 3.11 or newer; say which with: make PYTHON=/path/to/python3.11"; exit 1; }
 	@$(PYTHON) -c 'import ensurepip' 2> /dev/null && $(PYTHON) -m venv --without-pip $(VENV) \
 	  || { rm -rf $(VENV); echo "Python's venv module is missing (on Debian: apt-get install python3-venv)"; exit 1; }
 
@@ -68,16 +69,18 @@ COMPILED := setup.py $(SOURCES) $(if $(ORPHANS),orphans)
 .PHONY: orphans
 
 # Python compiles what is used of packages when it is used first, which is less than all.
-PIP_INSTALL = $(BIN)/python tools/build/install --no-compile $(VERSIONS)
+PIP_OPTIONS = --no-compile $(VERSIONS)
 
-# In steps, each with its line: $(1) is an extra in brackets, or nothing.
+# In steps, each with its line: $(1) is an extra, or nothing. Dependencies come first, so that one that cannot be
+# installed stops this before the long compilation.
 define INSTALL_ALL
 	@echo "Fetching the tools of the build ..."
-	@$(BIN)/python tools/build/needs > $(VENV)/needs.txt
-	@$(PIP_INSTALL) --requirement $(VENV)/needs.txt
+	@$(BIN)/python tools/build/needs --tools $(PIP_OPTIONS)
 	@tools/build/headers $(BIN)/python
-	@echo "Installing Shoal and the packages that it needs into $(VENV) ..."
-	@$(MAKE) --no-print-directory --jobs 2 editable extensions EXTRA='$(1)'
+	@echo "Installing the packages that Shoal needs into $(VENV) ..."
+	@$(BIN)/python tools/build/needs $(1:%=--extra %) $(PIP_OPTIONS)
+	@echo "Installing Shoal ..."
+	@$(MAKE) --no-print-directory --jobs 2 editable extensions
 endef
 
 COMPILE = @$(BIN)/python setup.py --quiet build_ext --inplace
@@ -87,7 +90,7 @@ INSTALL = $(if $(filter-out $(COMPILED),$?),$(INSTALL_ALL),$(COMPILE))
 
 # Beside the compilation, which begins on one core.
 editable:
-	@SHOAL_COMPILED_APART=yes $(PIP_INSTALL) --no-build-isolation --use-pep517 --editable '.$(EXTRA)'
+	@SHOAL_COMPILED_APART=yes $(BIN)/python tools/build/install --no-deps --no-build-isolation --use-pep517 --editable .
 	@$(BYTECODE)
 
 extensions:
@@ -102,7 +105,7 @@ $(VENV)/installed: pyproject.toml constraints.txt $(COMPILED) | $(VENV)/bin/pyth
 
 # Collecting a few tests compiles pytest and the fixtures. Else each of its processes would do so at the same time.
 $(VENV)/installed-for-tests: pyproject.toml constraints.txt $(COMPILED) | $(VENV)/bin/python
-	$(call INSTALL,[test])
+	$(call INSTALL,test)
 	@echo "Compiling the test tools ..."
 	@$(BIN)/python -m pytest --collect-only -qq tests/support tests/node/resp > /dev/null || true
 	@touch $(VENV)/installed $@

@@ -9,6 +9,7 @@ from pathlib import Path
 from setuptools import Extension, setup
 
 sys.path.insert(0, str(Path(__file__).parent / "tools/build"))
+from interpreter import check_python
 from sources import all_sources, headers_of, module_name
 
 
@@ -20,6 +21,7 @@ def extensions() -> list[Extension]:
 
 
 def main() -> None:
+    check_python()
     if "SHOAL_COMPILED_APART" in os.environ:  # by the Makefile, while pip makes the editable installation
         setup()
     elif os.environ.get("SHOAL_PLAIN_BUILD"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import platform
 import re
 import runpy
 import shutil
@@ -391,3 +392,15 @@ def test_without_a_compiler_pip_is_asked_for_one(tmp_path: Path) -> None:
     environment = {**os.environ, "CC": "no-such-compiler", "PYTHONPATH": "tools/build"}
     printed = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
     assert printed.split()[-1].startswith("ziglang==")
+
+
+def test_a_newer_python_is_refused_only_if_cython_cannot_build_for_it(build: Build, tmp_path: Path) -> None:
+    script = tmp_path / "tools/build/interpreter.py"
+    script.write_text(script.read_text() + "NEWEST_TESTED = (3, 10)\n")
+    ended = build({"good": GOOD}, CFLAGS="-include removed_from_python.h")
+    assert ended.returncode == 1
+    [sentence] = ended.stderr.splitlines()
+    assert f"Python {platform.python_version()} is too new for Cython {version('cython')}; use " in sentence
+    assert not (tmp_path / "build").exists()
+    assert build({}, CFLAGS="-O0").returncode == 0
+    assert made(tmp_path) == {"good"}

@@ -123,6 +123,8 @@ def scratch(tmp_path_factory: pytest.TempPathFactory, wheel: Path) -> Path:
     venv.create(directory, symlinks=True)
     commands, packages = directory / "bin", (wheel, "pytest", "redis", "trustme")
     options = (*CONSTRAINTS, "--no-cache-dir", "--use-pep517")
+    if sys.version_info >= (3, 15):  # lz4 has no wheel for it, as docs/quick-start.md says
+        run(commands / "python", *INSTALL, *options, "lz4", cwd=directory, PYLZ4_USE_SYSTEM_LZ4="0")
     run(
         commands / "python",
         *INSTALL,

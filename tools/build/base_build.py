@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from compiler import choose_compiler, python_headers
+from compiler import build_environment, choose_compiler, python_headers
+from interpreter import check_cython
 from setuptools.command.build_ext import build_ext
 from sources import remove_orphans
 
@@ -32,5 +33,6 @@ class BaseBuild(build_ext):
     def run(self) -> None:
         choose_compiler()  # no earlier: pip runs setup.py to ask whether it must install one
         self.include_dirs += python_headers()
+        check_cython(build_environment())
         remove_orphans(self.build_lib)
         super().run()

@@ -30,12 +30,14 @@ def choose_compiler() -> None:
     """Falls back on `ziglang`, which backend.py and `make up` install where there is no compiler."""
     if not missing_compiler():
         return
-    if find_spec("ziglang") is None:
+    ziglang = find_spec("ziglang")
+    if ziglang is None:
         sys.exit(
             f"error: there is no C compiler ({_command()}): install one "
             "(on Debian: apt-get install gcc libc6-dev), or ziglang from PyPI"
         )
-    os.environ["CC"] = shlex.join([sys.executable, "-m", "ziglang", "cc"])
+    # Not `python -m ziglang`: the isolated build of a dependency cannot import it.
+    os.environ["CC"] = shlex.join([str(Path(str(ziglang.origin)).with_name("zig")), "cc"])
     os.environ["LDSHARED"] = os.environ["CC"] + ZIG_LINK_FLAGS
 
 
@@ -48,3 +50,13 @@ def python_headers() -> list[str]:
     if not (unpacked / version / "Python.h").exists():
         sys.exit("error: Python's headers are missing (Python.h): on Debian, apt-get install python3-dev")
     return [str(unpacked / version), str(unpacked)]
+
+
+def build_environment() -> dict[str, str]:
+    """Returns the variables with which a build in another process uses the same compiler and headers."""
+    choose_compiler()
+    environment = dict(os.environ)
+    if folders := python_headers():
+        flags = shlex.join(f"-I{folder}" for folder in folders)
+        environment["CPPFLAGS"] = f"{environment.get('CPPFLAGS', '')} {flags}"
+    return environment
