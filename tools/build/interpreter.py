@@ -43,14 +43,14 @@ def check_cython(environment: "dict[str, str]") -> None:
     """Accepts a Python that is newer than the tested ones if Cython can build a module that runs on it."""
     if sys.version_info[:2] <= NEWEST_TESTED:
         return
-    from Cython import __version__
+    from importlib.metadata import version  # Python 3.6 lacks it
 
     with TemporaryDirectory() as folder:
         Path(folder, "probe.pyx").write_text(PROBE)
         for args in (["-m", "Cython.Build.Cythonize", "--inplace", "probe.pyx"], ["-c", "import probe"]):
             ended = subprocess.run([sys.executable, *args], cwd=folder, env=environment, capture_output=True)
             if ended.returncode:
-                _refuse(f"Python {platform.python_version()} is too new for Cython {__version__}")
+                _refuse(f"Python {platform.python_version()} is too new for Cython {version('cython')}")
 
 
 if __name__ == "__main__":
