@@ -7,7 +7,6 @@ the byte that follows the prefix in each child, and then the children. A tree wi
 from __future__ import annotations
 
 from collections.abc import Callable
-from os.path import commonprefix
 from typing import Any
 
 Tree = list[Any]
@@ -26,9 +25,16 @@ def add_function(tree: Tree, prefix: bytes, function: Function) -> None:
             node.append([prefix, [], b""])
         node = node[_FIRST_CHILD + node[_NEXT_BYTES].index(prefix[size])]
         if not prefix.startswith(node[_PREFIX]):
-            shared = commonprefix([prefix, node[_PREFIX]])  # noqa: RUF071  they are not paths
+            shared = _common_prefix(prefix, node[_PREFIX])
             node[:] = shared, [], node[_PREFIX][len(shared) :][:1], node.copy()
     node[_FUNCTIONS].append(function)
+
+
+def _common_prefix(one: bytes, other: bytes) -> bytes:
+    for at, (byte, other_byte) in enumerate(zip(one, other, strict=False)):
+        if byte != other_byte:
+            return one[:at]
+    return one[: len(other)]
 
 
 def remove_function(tree: Tree, prefix: bytes, function: Function) -> None:
