@@ -13,6 +13,7 @@ import inspect
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from importlib.machinery import ModuleSpec, SourceFileLoader
 from itertools import count
 from pathlib import Path
 from types import ModuleType
@@ -74,6 +75,8 @@ def read(path: Path) -> ModuleFile:
         raise ModuleError(f"{path}: {failed.strerror}") from None
     python = ModuleType(f"shoal_module_{next(_numbers)}")
     python.__file__ = str(path)
+    # From Python 3.15 on, a traceback warns of a module without a loader.
+    python.__spec__ = ModuleSpec(python.__name__, SourceFileLoader(python.__name__, str(path)))
     python.__dict__["__builtins__"] = {**vars(builtins), "__import__": _import}
     before = len(DECLARED)
     sys.modules[python.__name__] = python
