@@ -140,8 +140,12 @@ class Proxy:
         self._spare_pools[client] = pool
 
     def _start(self, task: Callable[[], Awaitable[None]]) -> None:
+        # On Python 3.15, trio's locks fail in a task whose outermost coroutine is Cython's.
+        async def run() -> None:
+            await task()
+
         if self._nursery is not None:  # else the node is ending
-            self._nursery.start_soon(task)
+            self._nursery.start_soon(run, name=task)
 
     async def run(self, accept: Callable[[bool], None]) -> None:
         """The task; runs until cancelled. `accept` is told whether this node can serve new clients."""

@@ -163,6 +163,19 @@ def test_clients_and_links_use_tls(free_port, tls_arguments, certificates):
     assert all(b"laddr=127.0.0.1:%d " % ports[1]["tls-port"] in line for line in links)
 
 
+def test_a_transaction_opens_a_tls_link(free_port, tls_arguments, certificates):
+    """Its task is a compiled coroutine, and only TLS makes it take one of trio's locks."""
+    ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
+    config = {"tls-replication": "yes", "cluster-proxy-transactions": "yes", "cluster-node-timeout": 15_000}
+    config.update(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))
+    with (
+        Cluster(shards=2, replicas=0, config=config, node_config=ports),
+        redis.Redis("127.0.0.1", ports[0]["cluster-proxy-tls-port"], **client_tls(certificates)) as client,
+    ):
+        wait_until(client.ping, not_yet=redis.ConnectionError)
+        assert client.pipeline().incr("a").incr("b").execute() == [1, 1]
+
+
 def test_a_node_takes_connections_only_while_it_knows_a_cluster():
     with Cluster(shards=2, replicas=0, proxy=True, joined=False) as pair:
         with pytest.raises(ConnectionRefusedError):
