@@ -12,6 +12,9 @@ from info_fields import info_fields
 from node.observe.log import Log
 from node.scripting.child import ChildProcesses, run_child
 
+# pytest-xdist has a thread of its own. Before 3.15, Python ignored a filter that makes this warning an error.
+pytestmark = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
+
 
 def start(link: socket.socket, work: Callable[[], object]) -> int:
     forks = ChildProcesses()
