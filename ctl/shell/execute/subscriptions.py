@@ -118,9 +118,12 @@ class Subscription:
                 self._confirm(channel, [kind, channel, self._confirmed + 1])
             case [b"pmessage", pattern, channel, _] if node != self._sources[pattern] and not _EVENT(channel):
                 pass
+            # A stream starts with its confirmation, which waits for all of its nodes.
+            case [b"message" | b"pmessage", channel, *_] if self._unconfirmed[channel]:
+                pass
             case b"OK":
                 self._confirm(b"", message)
-            case bytes() if self._router.topology.is_own_query(node, message):
+            case bytes() if self._unconfirmed[b""] or self._router.topology.is_own_query(node, message):
                 pass
             case bytes() if self._router.is_sharded:
                 self._show(f"{node} ".encode() + message)
