@@ -21,7 +21,7 @@ TUTORIALS = Path(__file__).parents[2] / "docs" / "tutorials"
 DEADLINE_S = 300.0
 BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TIME = r"\d{4}-\d\d-\d\dT[\d:.]+Z"
-VARYING = (TIME, r"epoch \d+", r"\b\d[\d.]*(?:[KM]| MB/s| m?s)\b", r"\S+(?=/data/shoal)")
+VARYING = (TIME, r"epoch \d+", r"\b\d[\d.,]*(?:[KM]| MB/s| m?s)\b", r"\S+(?=/data/shoal)")
 # With these, a reader watches something that happens in the background. All other commands run once.
 WATCHING = re.compile(r"ctl cluster status|(grep|tail) .*|redis-cli .* (PING|DBSIZE)")
 
