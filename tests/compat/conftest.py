@@ -83,6 +83,11 @@ def counts() -> Counts:
     return _COUNTS
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """test_coverage.py needs all comparisons in one run."""
+    item.add_marker("quick")
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """What looks at the counts comes behind all that is counted."""
     items.sort(key=lambda item: item.path == Path(__file__).with_name("test_coverage.py"))

@@ -48,7 +48,7 @@ def written(*lines: str) -> list[Turn]:
     [
         pytest.param(Standalone, {}, 28_000, 0.45, id="standalone"),
         pytest.param(Standalone, WORKERS, 8000, 0.2, id="standalone with workers"),
-        pytest.param(Cluster, {}, 8000, 0.2, id="moving slot"),
+        pytest.param(Cluster, {}, 8000, 0.2, id="moving slot", marks=pytest.mark.quick),
         pytest.param(Cluster, WORKERS, 4000, 0.05, id="moving slot with workers"),
         pytest.param(Unsharded, {}, 4000, 0.05, id="unsharded database"),
         pytest.param(Unsharded, WORKERS, 4000, 0.05, id="unsharded database with workers"),

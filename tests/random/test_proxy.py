@@ -43,6 +43,7 @@ def start(servers: Servers, proxy_port: int, workers: str) -> tuple[Wire, Wire]:
 
 
 @pytest.mark.parametrize("workers", ["1", "3"])
+@pytest.mark.quick
 def test_replies_equal_those_of_the_owner(
     servers: Servers, free_port: Callable[[], int], workers: str, report_count: Callable[[int], None]
 ) -> None:

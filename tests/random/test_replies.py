@@ -77,6 +77,7 @@ def count(steps: Iterator[Step]) -> int:
     return sum(map(len, steps))
 
 
+@pytest.mark.quick
 def test_replies_events_and_data_equal_those_of_redis(
     start_peer: Start, report_count: Callable[[int], None]
 ) -> None:
@@ -106,6 +107,7 @@ def death(kind: str, turns: list[surviving.Turn]) -> object:
 
 
 @pytest.mark.parametrize("kind", ["alone", "workers", "cluster"])
+@pytest.mark.quick
 def test_no_command_ends_a_node(kind: str, report_count: Callable[[int], None]) -> None:
     for seed in seeds(COMMANDS_PER_SEED, COMMANDS_PER_SEED, share=0.1 / 3):
         turns = surviving.turns_of(seed * 3 + (0 if kind == "alone" else 2), STEPS_PER_SEED, b"{tag}")

@@ -12,6 +12,8 @@ from contextlib import closing, contextmanager
 from functools import partial
 from itertools import permutations
 
+import pytest
+
 from programs import program
 from random_commands.clients import SAME_EVERYWHERE
 from random_commands.copies import compare, is_synced, wait_for_snapshots
@@ -134,6 +136,7 @@ def test_valkey_as_a_replica_has_the_data_of_the_workers(
             assert valkey.info(b"stats")["unexpected_error_replies"] == "0", valkey.log_end()
 
 
+@pytest.mark.quick
 def test_histories_are_linearizable(servers: Servers, report_count: Callable[[int], None]) -> None:
     node, model = servers.node("node", WORKERS), servers.node("model", ONE_THREAD)
     for seed in seeds(8 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):

@@ -215,6 +215,7 @@ def play(shape, faults):
     print(f"{shape}: {dict(totals)}")
 
 
+@pytest.mark.quick
 def test_a_few_faults():
     play("three copies", FAULTS_PER_ROUND)
 

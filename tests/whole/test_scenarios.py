@@ -30,6 +30,7 @@ def clients(parity: int) -> list[Client]:
     return [Client(name, at % 2 == 0, at % 3 == parity, 2 + parity, at) for at, name in enumerate(names)]
 
 
+QUICK = "transfers between shards"
 SCENARIOS = {
     "planned changes in the durable mode": Scenario(
         Setup(durable=True, tls=True, restricted=True, limits=True, slow_snapshots=True),
@@ -141,7 +142,10 @@ def player(certificates: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     return Player(certificates, tmp_path)
 
 
-@pytest.mark.parametrize("title", SCENARIOS)
+@pytest.mark.parametrize(
+    "title",
+    [pytest.param(title, marks=pytest.mark.quick if title == QUICK else ()) for title in SCENARIOS],
+)
 def test_scenario(player: Player, title: str) -> None:
     outcome = player.check(SCENARIOS[title], title)
     assert outcome.events.total() == sum(map(len, SCENARIOS[title].rounds))

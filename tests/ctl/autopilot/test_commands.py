@@ -168,6 +168,7 @@ def test_two_autopilots_form_one_cluster(
     assert sum(log.read_text().count("no cluster yet") for log in tmp_path.glob("?.log")) == 1
 
 
+@pytest.mark.quick
 def test_a_running_autopilot_obeys_its_operator(
     ctl: Any, tmp_path: Path, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -156,6 +156,7 @@ def test_usage_errors_are_reported_before_any_change(made: Any) -> None:
     assert "nothing is unfinished" in made("resume")
 
 
+@pytest.mark.quick
 def test_a_plan_is_written_and_applied_once(made: Any, tmp_path: Path) -> None:
     first, second, *_ = ports(made)
     plan = tmp_path / "plan.json"

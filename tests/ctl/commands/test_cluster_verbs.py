@@ -7,6 +7,7 @@ import os
 import signal
 from typing import Any
 
+import pytest
 from redis.cluster import RedisCluster
 
 from ctl.execute.failover import PROBE_TTL_S
@@ -115,6 +116,7 @@ def test_a_graceful_failover_and_back_loses_nothing_and_is_measured(made: Any) -
     )
 
 
+@pytest.mark.quick
 def test_a_primary_that_died_is_found_replaced_and_brought_back(made: Any) -> None:
     """The tour of a failure: check, the refusal of a graceful failover, --force, start, check."""
     _, second, _, _, its_replica, _ = ports(made)

@@ -49,6 +49,7 @@ def test_big_and_hot_keys_are_found_and_sampling_is_bounded(made: Any, owner: Re
     assert (partial["sampled_keys"], partial["total_keys"], partial["all_keys_sampled"]) == (50, 301, False)
 
 
+@pytest.mark.quick
 def test_doctor_output_has_the_format_of_check(made: Any) -> None:
     text = made("doctor", "--sample", "10", status=1)
     assert text.startswith("cluster ok · 3 primaries, 3 replicas")

@@ -51,6 +51,7 @@ def test_the_keys_that_cost_most_are_found(made: Any) -> None:
         assert client.execute_command("HOTKEYS", "GET") is None  # nothing is left behind
 
 
+@pytest.mark.quick
 def test_tracking_started_by_another_client_keeps_running(made: Any) -> None:
     with Redis(port=made.cluster.nodes[0].port) as client:
         if "hotkeys" not in client.command():

@@ -51,6 +51,7 @@ def fill(client: Redis, count: int) -> None:
     client.mset({f"small:{{b}}{number}": "x" for number in range(count)})
 
 
+@pytest.mark.quick
 def test_an_empty_cluster(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     assert pair("memory").startswith("0B in 0 keys on 2 primaries")
 

@@ -105,6 +105,7 @@ def test_degrade_answers_and_says_it(lab: Any, pair: tuple[Any, Any]) -> None:
     lab.wait_until(lambda: state(primary) == "ok", "the replica confirms again")
 
 
+@pytest.mark.quick
 def test_only_writers_wait(pair: tuple[Any, Any]) -> None:
     """Others read what is not confirmed, and a client's later replies come in their order."""
     primary, replica = pair

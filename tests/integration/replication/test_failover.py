@@ -17,6 +17,7 @@ def reported(server: Any) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("kinds", KINDS)
+@pytest.mark.quick
 def test_roles_change_and_nothing_is_lost(lab: Any, kinds: str) -> None:
     """A writer that is refused in the end finds all it wrote on the new primary; no snapshot is needed."""
     first, _, second = kinds.partition("→")

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 PATH = "tests/costs.txt"
-EXTENDED_S = 0.12
+EXTENDED_S = 0.1
 """From this cost on, a test is left out of `make test`."""
 COSTLY_S = 0.5
 """From this cost on, CI runs a test only in its share."""

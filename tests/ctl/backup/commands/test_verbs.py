@@ -179,6 +179,7 @@ def without_functions(target: Any) -> Iterator[Any]:
     target("call", "--node", "primaries", "FUNCTION", "FLUSH")
 
 
+@pytest.mark.quick
 def test_functions_are_backed_up_and_restored(source: Any, without_functions: Any, tmp_path: Path) -> None:
     """On every primary, whichever the shard that had them in its file; and they run there."""
     target = without_functions
@@ -422,6 +423,7 @@ def test_an_import_error_is_reported_in_one_line(server: Redis, target: Any, tmp
     assert "cannot follow writes" in refused
 
 
+@pytest.mark.quick
 def test_writes_are_followed_until_the_cut_over(
     server: Redis, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

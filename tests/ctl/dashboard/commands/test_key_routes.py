@@ -355,6 +355,7 @@ def test_edits_keep_the_ttl_and_refuse_a_changed_value(page: Page) -> None:
     assert page.call("XLEN k") == 0
 
 
+@pytest.mark.quick
 def test_documents_and_series_are_edited(ours: Page) -> None:
     check_edits(ours, r'JSON.SET k $ {"a\"].*\\":1}', "JSON.SET k $.* 9")
     check_edits(ours, f"TS.ADD k {2**62 + 1} 1", f"TS.ADD k {2**62 + 1} 9 ON_DUPLICATE LAST")

@@ -307,6 +307,7 @@ def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drill
     no_trace(shoal)
 
 
+@pytest.mark.quick
 def test_a_fault_lasts_for_its_duration(shoal: Drills) -> None:
     report = shoal.report("slow-disk", "--delay-ms", "1", "--duration", "0.5")
     [healed] = [each for each in report["milestones"] if each["name"] == "healed"]

@@ -84,6 +84,7 @@ def test_a_stopped_replica_does_not_prevent_a_removal(watched: Any, deploy: Depl
     assert not (watched.directory / str(port + 1)).exists()
 
 
+@pytest.mark.quick
 def test_a_replica_is_not_removed_while_the_primary_lists_it(watched: Any, deploy: Deploy) -> None:
     port = deploy(1)
     send(port + 1, "ACL SETUSER default -info")  # like a hanging one, without the timeouts
