@@ -16,7 +16,6 @@ from zlib import crc32
 from node.config.table import MAXMEMORY_POLICY
 from random_commands.generator import Generator, Request, Step
 from random_commands.nodes import Node
-from random_commands.table import SERVER, commands
 from wire import SETTLED, SETTLED_REPLY, Wire, packed
 
 # Clients. A number after the name tells several of a kind apart.
@@ -120,7 +119,6 @@ def round_of(
     """Hands the steps to a random choice of clients, without end."""
     actors = [WRITER] * 4 + [f"{WRITER} 2", PATIENT, LEAVER]
     actors += [actor for actor in (READER, SLOW, TRACKER) if rng.random() < 0.25]
-    blocking = [title for title, each in commands(False).items() if each.is_blocking and each.group != SERVER]
     share_of_blocked, is_tight = rng.choice((0, 0.3)), rng.random() < 0.2
     if TRACKER in actors:
         yield Turn(TRACKER, [[b"HELLO", b"3"], [b"CLIENT", b"TRACKING", b"ON", *rng.choice(TRACKING)]])
@@ -139,7 +137,7 @@ def round_of(
         for _ in range(rng.choice((1, 3) if actor in (LEAVER, PATIENT) else (1, 10, 40, 100))):
             yield Turn(actor, next(steps))
         while rng.random() < share_of_blocked:
-            request = generator.request(rng.choice(blocking), may_block=True)
+            request = generator.request(rng.choice(generator.blocking_titles), may_block=True)
             yield Turn(f"{BLOCKED} {rng.randrange(6)}", [request])
         if rng.random() < 0.2:
             yield Turn(WRITER, [rng.choice(_UPKEEP)])

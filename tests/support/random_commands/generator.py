@@ -73,6 +73,9 @@ class Generator:
             each for each in self._commands.values() if each.group in groups and each.title not in left_out
         ]
         self._server_titles = [title for title, each in self._commands.items() if each.group == SERVER]
+        self.blocking_titles = [
+            title for title, each in self._commands.items() if each.is_blocking and each.group != SERVER
+        ]
         self._thresholds = list(accumulate(map(self._weight, self._chosen)))
         self._share_of_bursts = rng.choice((0, 0.003, 0.02))
         self._share_of_transactions = rng.choice((0, 0, 0.01, 0.1))
