@@ -22,9 +22,8 @@ class RunningVerb(Fork):
 
     def __init__(self, arguments: Sequence[str], env: Mapping[str, str], log: IO[bytes]) -> None:
         self._log = Path(log.name)
-        server = ctl_server()
-        with patch.dict(os.environ, env):
-            super().__init__(server, arguments, [log.fileno()] * 2, str(ROOT))
+        with patch.dict(os.environ, env):  # LD_PRELOAD and the like need a server of their own
+            super().__init__(ctl_server(), arguments, [log.fileno()] * 2, str(ROOT))
 
     @property
     def output(self) -> str:

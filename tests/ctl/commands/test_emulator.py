@@ -39,9 +39,8 @@ def ctl_forks() -> None:
 
 def test_ctl_creates_a_cluster(ctl: Any, free_run: Callable[[int], int], tmp_path: Path) -> None:
     shape = f"--nodes 2 --replicas 1 --base-port {free_run(2)}".split()
-    with begun(ctl, "create", *shape, LD_PRELOAD=preloaded(SHORT_STAT, tmp_path)) as process:
-        output, _ = process.communicate()
-        assert process.returncode == 0, output
+    with begun(ctl, "create", *shape, LD_PRELOAD=preloaded(SHORT_STAT, tmp_path)) as verb:
+        verb.finish()
     assert "OK" in ctl("call", "--node", "primaries", "SET", "key", "value")
 
 
