@@ -173,7 +173,7 @@ def plan_import(
     if origin.closed and mode.endswith("cutover"):
         raise PlanError(
             f"{origin.title} already refuses writes, because of a cut-over",
-            f"Import it without --cutover, or make it accept writes again first: `{origin.reopening}`.",
+            f"Import it without --cutover, or make it accept writes again first: {origin.reopening}.",
         )
     there = check_target(snapshot, "skip", 0)
     if resumes and there and existing != "replace":
@@ -245,7 +245,7 @@ def _risks(
     if origin.is_stale:
         yield STALE
     if origin.closed:
-        yield (f"{origin.title} refuses writes after a cut-over. `{origin.reopening}` makes it accept them.")
+        yield (f"{origin.title} refuses writes after a cut-over. {origin.reopening} makes it accept them.")
     if origin.watched and mode.endswith("cutover"):
         yield (
             "Sentinels watch the source, and promote a replica when its writes wait for longer than their "

@@ -219,7 +219,7 @@ class LiveImport:
         text, hint = f"{error.text}; the cut-over did not happen", f"{origin.title} still accepts writes."
         if self.writes is not None and self.writes.unsure:
             text += f", but {listed(map(str, self.writes.unsure), 'was')} lost and may refuse writes"
-            hint = f"`{origin.reopening}` makes it accept writes again."
+            hint = f"{origin.reopening} makes it accept writes again."
         elif self.writes is not None and self.writes.is_closed_by_other:
             hint = f"{origin.title} refuses writes because of another cut-over."
         return CtlError(text, f"{hint} {error.hint}".strip(), status=error.status)
@@ -233,7 +233,7 @@ class LiveImport:
             return [f"The cut-over did not happen: {origin.title} still accepts writes."]
         return [
             f"Send clients to the cluster: {origin.title} refuses writes from now on (NOREPLICAS). "
-            f"`{origin.reopening}` makes it accept writes again.",
+            f"{origin.reopening} makes it accept writes again.",
             *(
                 f"{node}, a replica of the source, could not be reached. If promoted, it accepts writes."
                 for node in self.writes.open_replicas

@@ -125,7 +125,10 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
                 origin = _cluster(node, await gather(fleet, [node]), closed=closed)
                 assert origin.snapshot is not None
                 infos = [member.view.info for member in origin.snapshot.primaries if member.view]
-                return replace(origin, rare=await rare_at(fleet, node, infos, 0), is_keydb=is_keydb(info))
+                rare = await rare_at(fleet, node, infos, 0)
+                return replace(
+                    origin, rare=rare, is_keydb=is_keydb(info), has_tls=bool(order.credentials.tls)
+                )
             rare = await rare_at(fleet, node, [info], order.first_db)
         except LinkError as error:
             raise UnreachableError(str(error), hint_for(error.reason)) from error
@@ -162,6 +165,7 @@ async def inspect_server(order: ImportOptions, node: Address) -> DataSource:
         is_replica=info.get("role") == "slave",
         is_keydb=is_keydb(info),
         is_stale=is_stale(info),
+        has_tls=bool(order.credentials.tls),
         closed=closed,
         server_ids=server_ids(info),
     )

@@ -22,7 +22,7 @@ SOURCE_HINTS = {
 # With TLS 1.3, a server checks the client after the handshake, and its alert may be lost when it hangs up.
 _HUNG_UP = ("closed the connection", "connection reset", "broken pipe")
 SOURCE_TLS_HINTS = {
-    "no answer": "Check the source's address. If this is not a TLS port, leave --source-tls out.",
+    "no answer": "Check the source's address. If it has no TLS, leave --source-tls and its options out.",
     **dict.fromkeys(
         _HUNG_UP, "If the source wants a client certificate, give --source-cert and --source-key."
     ),

@@ -53,6 +53,7 @@ class DataSource:
     is_replica: bool = False
     is_keydb: bool = False
     is_stale: bool = False
+    has_tls: bool = False
     server_ids: frozenset[str] = frozenset()  # run and replication IDs, of a standalone server
 
     @property
@@ -77,8 +78,9 @@ class DataSource:
 
     @property
     def reopening(self) -> str:
-        """The ctl command that lets the source accept writes again."""
-        return f"ctl cluster import {self.node} --reopen"
+        """The ctl command that lets the source accept writes again, quoted for a message."""
+        options = " with the same TLS options" if self.has_tls else ""
+        return f"`ctl cluster import {self.node} --reopen`{options}"
 
 
 def databases_to_scan(info: Mapping[str, str]) -> dict[int, int]:

@@ -92,7 +92,8 @@ def test_a_cutover_from_a_source_that_wants_its_own_client_certificate(
     assert "--source-cert and --source-key" in ctl("import", *both, status=3)
     for value, resuming in ((b"first", ()), (b"second", ("--replace",))):
         source.call("SET", "key", value)
-        ctl("import", *both, *_client(provider), "--cutover", *resuming)
+        printed = ctl("import", *both, *_client(provider), "--cutover", *resuming)
+        assert "` with the same TLS options makes it accept writes" in " ".join(printed.split())
         assert private.nodes[0].call("GET", "key") == value
         ctl("import", *both, *_client(provider), "--reopen")
 
