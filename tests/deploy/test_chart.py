@@ -31,7 +31,7 @@ from manifests import (
     volume_bytes,
 )
 from node.config.file import load, parse_arguments
-from node.config.table import MASTERUSER, TLS_CERT_FILE
+from node.config.table import MASTERUSER, SYSLOG_IDENT, TLS_CERT_FILE
 from programs import program
 from waiting import wait_until
 
@@ -119,8 +119,8 @@ def test_a_directive_can_have_several_arguments() -> None:
 
 
 @pytest.mark.parametrize("text", ["a$$b", "$(POD_NAME)", "$$(POD_NAME)", "$$$", "$(UNKNOWN)$", "%v{{x}}"])
-def test_dollar_signs_stay_as_typed(text: str) -> None:
-    config = {f"user {text}": f"on >{text}", "masteruser": text}
+def test_dollar_signs_stay_as_typed_only_in_credentials(text: str) -> None:
+    config = {f"user {text}": f"on >{text}", "masteruser": text, "syslog-ident": "$(POD_NAME)"}
     manifests = rendered(
         "tlsSecret=tls", f"--set-json=config={json.dumps(config)}", f"--set-literal=password={text}"
     )
@@ -129,6 +129,7 @@ def test_dollar_signs_stay_as_typed(text: str) -> None:
     [user] = startup.others["user"]
     assert user.args == (b"user", text.encode(), b"on", f">{text}".encode())
     assert MASTERUSER.format(startup.config[MASTERUSER]) == text.encode()
+    assert startup.config[SYSLOG_IDENT] == "shoal-0"
     assert startup.config[TLS_CERT_FILE] == "/etc/shoal-tls/tls.crt"
     assert manifests["Secret"]["stringData"] == {"password": text}
 

@@ -11,9 +11,12 @@
     "tls-ca-cert-file" "$(SHOAL_CACERT)" "tls-cert-file" "$(SHOAL_CERT)" "tls-key-file" "$(SHOAL_KEY)") }}
 {{- end }}
 {{- range $directive, $value := .Values.config }}
-  {{- /* In a container's arguments, Kubernetes expands $(NAME) and turns $$ into $. */}}
-  {{- if kindIs "string" $value }}{{ $value = replace "$" "$$" $value }}{{ end }}
-  {{- $config = set $config (replace "$" "$$" $directive) $value }}
+  {{- /* In a container's arguments, Kubernetes expands $(NAME) and turns $$ into $. Credentials stay as typed. */}}
+  {{- if and (kindIs "string" $value) (regexMatch "^user( |$)|(user|auth|pass)$" $directive) }}
+    {{- $config = set $config (replace "$" "$$" $directive) (replace "$" "$$" $value) }}
+  {{- else }}
+    {{- $config = set $config $directive $value }}
+  {{- end }}
 {{- end }}
 {{- with .Values.password }}
 apiVersion: v1
