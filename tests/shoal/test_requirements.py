@@ -13,6 +13,7 @@ import sys
 import sysconfig
 import tomllib
 import venv
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -175,6 +176,15 @@ def test_a_dependency_that_cannot_be_installed_is_named(
     log = project.folder / ".venv/pip.log"
     assert project.refusal() == f"error: {reason} (pip's output is in {log})"
     assert logged in log.read_text()
+
+
+def test_an_index_that_does_not_answer_is_not_blamed_on_a_version(
+    project: Project, free_port: Callable[[], int]
+) -> None:
+    project.create_environment()
+    (project.folder / "constraints.txt").write_text("sample==2")
+    index = {"PIP_NO_INDEX": "0", "PIP_INDEX_URL": f"http://127.0.0.1:{free_port()}/", "PIP_RETRIES": "1"}
+    assert project.refusal(**index).startswith("error: pip cannot reach the package index (")
 
 
 @pytest.mark.parametrize(

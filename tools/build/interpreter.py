@@ -27,7 +27,7 @@ assert list(Probe().numbers()) == [1]
 
 def _refuse(reason: str) -> None:
     versions = "{}.{} to {}.{}".format(*OLDEST, *NEWEST_TESTED)
-    sys.exit(f"error: {reason}; use CPython {versions} (with make: PYTHON=/path/to/python3)")
+    sys.exit(f"error: {reason}; use CPython {versions} (make clean; make up PYTHON=/path/to/python3)")
 
 
 def check_python() -> None:
