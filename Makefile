@@ -25,7 +25,7 @@ help:
 	@echo "make extended     run the costlier tests, which make test leaves out; SHARE=3/4: the third of four shares"
 	@echo "make threaded     run the tests that worker threads can affect, with four in each node; TESTS=tests: all tests"
 	@echo "make slow         run the long tests; SHARE as above"
-	@echo "make costs        measure the test files that have changed, for tests/costs.txt; TESTS=PATH: those too"
+	@echo "make costs        measure the test files that have changed, for tests/costs.txt; TESTS=PATH: those instead"
 	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"
 	@echo "                  test of a whole cluster, and each mixed workload with redis-server, run for an hour"
 	@echo "make sanitize     run the tests of compiled code under ASan, UBSan and ThreadSanitizer (gcc);"
@@ -148,9 +148,7 @@ slow: $(VENV)/installed-for-tests
 # A test that is skipped would seem quick.
 costs: export SHOAL_REQUIRE_PROGRAMS = yes
 costs: $(VENV)/installed-for-tests
-	@files="$$(PYTHONPATH=tests/support $(BIN)/python -m suite.plan unmeasured)$(TESTS:%= %)" && \
-	if [ -z "$$files" ]; then echo "No test file has changed since tests/costs.txt"; \
-	else $(PYTEST_PARALLEL) -p suite.metering --ignore tests/shoal/test_installation.py $$files; fi
+	@$(PYTEST_PARALLEL) -p suite.metering --ignore tests/shoal/test_installation.py $(TESTS)
 
 # Both files of tests/random send this many.
 soak: export SHOAL_RANDOM_COMMANDS ?= 5000000

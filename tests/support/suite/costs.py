@@ -6,6 +6,7 @@ measured counts as quick, and always runs.
 
 from __future__ import annotations
 
+import zlib
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -18,7 +19,8 @@ COSTLY_S = 0.5
 """From this cost on, CI runs a test only in its share."""
 
 _HEADER = """\
-# Written by make costs. Seconds of CPU: after a file, of its quick tests; below it, of each other test.
+# Written by make costs. Each file has the seconds of CPU of its quick tests, and its checksum.
+# Below it are its other tests.
 """
 _SLOW = "slow "
 
@@ -30,6 +32,8 @@ class FileCosts:
     quick_s: float = 0.0
     extended: dict[str, float] = field(default_factory=dict)
     slow: dict[str, float] = field(default_factory=dict)
+    checksum: str = "-"
+    """Of the file, when it was measured."""
 
     def add(self, name: str, cost_s: float, *, slow: bool = False, quick: bool = False) -> None:
         """`slow` and `quick` are the test's marks."""
@@ -41,6 +45,10 @@ class FileCosts:
             self.quick_s += cost_s
 
 
+def checksum_of(file: Path) -> str:
+    return f"{zlib.crc32(file.read_bytes()):08x}"
+
+
 def read(root: Path) -> defaultdict[str, FileCosts]:
     """The costs by the paths of the files."""
     table: defaultdict[str, FileCosts] = defaultdict(FileCosts)
@@ -48,8 +56,8 @@ def read(root: Path) -> defaultdict[str, FileCosts]:
         return table
     for line in (root / PATH).read_text().removeprefix(_HEADER).splitlines():
         if not line.startswith(" "):
-            path, quick_s = line.split()
-            costs = table[path] = FileCosts(float(quick_s))
+            path, quick_s, checksum = line.split()
+            costs = table[path] = FileCosts(float(quick_s), checksum=checksum)
         else:
             cost_s, name = line.split(maxsplit=1)
             tests = costs.slow if name.startswith(_SLOW) else costs.extended
@@ -62,7 +70,7 @@ def write(root: Path, table: Mapping[str, FileCosts]) -> None:
     lines = []
     for path, costs in sorted(table.items()):
         if (root / path).exists():
-            lines.append(f"{path} {costs.quick_s:.2f}\n")
+            lines.append(f"{path} {costs.quick_s:.2f} {costs.checksum}\n")
             lines += (f" {cost_s:.2f} {name}\n" for name, cost_s in sorted(costs.extended.items()))
             lines += (f" {cost_s:.2f} {_SLOW}{name}\n" for name, cost_s in sorted(costs.slow.items()))
     (root / PATH).write_text(_HEADER + "".join(lines))

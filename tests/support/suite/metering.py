@@ -1,4 +1,6 @@
-"""The plugin of `make costs`: measures each test, and replaces the costs of the files that have run.
+"""The plugin of `make costs`: measures test files, and replaces the costs of those that pass.
+
+Without arguments, it takes the files that have changed since they were measured.
 
 Nodes are forks of another process, or daemons, so the times of a process's children would miss them. A
 counter of Linux's perf events is inherited by every descendant.
@@ -13,6 +15,7 @@ import struct
 import time
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable
+from pathlib import Path
 from typing import Any, TypedDict
 
 import pytest
@@ -22,6 +25,7 @@ from suite import costs
 WAITING_SHARE = 0.1
 """A test that mostly waits still occupies a process. It costs at least this share of its duration."""
 
+_COMPLETE = (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.NO_TESTS_COLLECTED)
 _PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
 _SOFTWARE, _TASK_CLOCK, _CLOSE_ON_EXEC = 1, 1, 8
 _INHERIT, _UNPRIVILEGED = 1 << 1, 3 << 5  # the task clock counts the kernel's time all the same
@@ -54,11 +58,20 @@ class CpuClock:
 class Meter:
     """Measures in the process that runs a test, and collects in the one that reports."""
 
-    def __init__(self) -> None:
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._table = costs.read(root)
+        self._failed_files: set[str] = set()
         self._clock = CpuClock()
         self._shared_s: dict[str, float] = {}
         self._began = (0.0, 0.0)
         self._measured: list[Measured] = []
+
+    def pytest_ignore_collect(self, collection_path: Path, config: pytest.Config) -> bool | None:
+        known = self._table.get(os.path.relpath(collection_path, self._root))
+        if config.option.file_or_dir or not known:
+            return None
+        return known.checksum == costs.checksum_of(collection_path) or None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Function) -> None:
@@ -87,11 +100,19 @@ class Meter:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._measured += (value for name, value in report.user_properties if name == "cost")
+        if report.failed:
+            self._failed_files.add(report.nodeid.partition("::")[0])
 
     def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
-        if exitstatus == pytest.ExitCode.OK and not hasattr(session.config, "workerinput"):
-            root = session.config.rootpath
-            costs.write(root, costs.read(root) | by_file(self._measured))
+        if hasattr(session.config, "workerinput") or exitstatus not in _COMPLETE:
+            return
+        for path, file in by_file(self._measured).items():
+            if path not in self._failed_files:
+                file.checksum = costs.checksum_of(self._root / path)
+                self._table[path] = file
+        costs.write(self._root, self._table)
+        if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+            session.exitstatus = pytest.ExitCode.OK
 
     def _own_s(self) -> float:
         return self._clock.read_s() - self._began[0] - sum(self._shared_s.values())
@@ -114,4 +135,7 @@ def by_file(measured: Iterable[Measured]) -> dict[str, costs.FileCosts]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(Meter())
+    options = config.option
+    if options.keyword or options.markexpr or options.maxfail or "::" in "".join(options.file_or_dir):
+        raise pytest.UsageError("Costs are measured for whole files")
+    config.pluginmanager.register(Meter(config.rootpath))

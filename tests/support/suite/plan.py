@@ -2,23 +2,23 @@
 
     python -m suite.plan          # what this commit runs, and what it defers
     python -m suite.plan all      # every lane, whole
-    python -m suite.plan unmeasured    # for make costs: the test files that have changed since it last ran
 
 A commit runs the cheap tests, the test files that have changed, one share of the costly tests, and one
 variant or more. The plan depends on the commit, the changes and the table of costs, but never on the clock.
 The more has changed, the smaller the shares are, so that the estimate stays within `BUDGET_S`.
 
-Changes count from the commit in SHOAL_BASE. By default that is the last one before HEAD that recorded costs.
+Changes count from the commit in SHOAL_BASE, or else from the upstream branch. A fresh clone does not know
+what was submitted, so there they count from the last commit before HEAD that recorded costs.
 """
 
 from __future__ import annotations
 
+import fnmatch
 import os
 import subprocess
 import sys
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from fnmatch import fnmatch
 from pathlib import Path
 
 from sanitized import NODE_RUN, RUNS
@@ -26,20 +26,7 @@ from suite import costs
 from suite.selection import Share
 
 ROOT = Path(__file__).parents[3]
-LANES = (
-    "check",
-    "up",
-    "test",
-    "slow",
-    "extended",
-    "threaded",
-    "asan",
-    "tsan",
-    "portable",
-    "package",
-    "fresh",
-    "arm",
-)
+TEST_FILES = "tests/*/test_*.py"
 
 BUDGET_S = 48 * 60
 """Of CPU, which leaves two cores a fifth of 30 minutes for idle time and slower machines."""
@@ -52,25 +39,31 @@ SHARE_COUNTS = (4, 6, 8, 12, 16)
 SLOW_FACTOR, ASAN_FACTOR = 8, 2
 """The slow tests, and the extended ones under ASan, have this many times more shares."""
 
-PACKAGE_TESTS = ("tests/shoal/test_installation.py", "tests/shoal/applications/*")
-
 
 @dataclass(frozen=True)
 class Variant:
-    """A lane that builds or runs Shoal in another way. A change of one of its `inputs` calls for it."""
+    """A lane that builds or runs Shoal in another way.
+
+    A change of its `inputs` calls for it. After a change of `tests`, which no other lane has, it always runs.
+    """
 
     cost_s: float
     inputs: tuple[str, ...]
+    tests: tuple[str, ...] = ()
 
 
+_BUILD = ("pyproject.toml", "setup.py", "tools/build/*")
+_PLATFORM = ("node/*/platform.*", "node/net/*.h", "node/base/crash.h")
 VARIANTS = {
-    "package": Variant(7 * 60, (*PACKAGE_TESTS, "MANIFEST.in", "setup.py", "tools/build/*")),
-    "fresh": Variant(8 * 60, ("constraints.txt", "setup.py", "tools/build/*")),
-    "portable": Variant(
-        6 * 60, ("node/*/platform.*", "node/net/*.h", "node/base/crash.h", ".ci/portable", ".ci/macos")
-    ),
     "tsan": Variant(8 * 60, ("node/workers/*.p*", "node/base/parallel.*", "node/net/worker_loops.*")),
+    "portable": Variant(6 * 60, (*_PLATFORM, ".ci/portable", ".ci/macos")),
+    "package": Variant(
+        7 * 60, (*_BUILD, "MANIFEST.in"), ("tests/shoal/test_installation.py", "tests/shoal/applications/*")
+    ),
+    "fresh": Variant(8 * 60, (*_BUILD, "constraints.txt", "Makefile")),
+    "arm": Variant(5 * 60, (".ci/arm", "node/engine/core/processor.h"), ("tests/arm/*",)),
 }
+LANES = ("check", "up", "test", "slow", "extended", "threaded", "asan", *VARIANTS)
 
 
 @dataclass(frozen=True)
@@ -123,31 +116,24 @@ class Plan:
         return total_s
 
 
-def matches(path: str, patterns: Collection[str]) -> bool:
-    return any(fnmatch(path, pattern) for pattern in patterns)
-
-
-def is_test_file(path: str) -> bool:
-    """Those of `make package` aside."""
-    return fnmatch(path, "tests/*/test_*.py") and not matches(path, PACKAGE_TESTS)
-
-
-def variants_for(commit: int, changed: Collection[str]) -> list[str]:
-    """The most wanted first: one whose own tests have changed, those that changes call for, the commit's."""
-    names = list(VARIANTS)
-    names = names[commit % len(names) :] + names[: commit % len(names)]
-    tested = ["package"] if any(matches(path, PACKAGE_TESTS) for path in changed) else []
-    called = [name for name in names if any(matches(path, VARIANTS[name].inputs) for path in changed)]
-    return list(dict.fromkeys([*tested, *called, names[0]]))
+def _touches(changed: Iterable[str], patterns: Collection[str]) -> bool:
+    return any(fnmatch.fnmatch(path, pattern) for path in changed for pattern in patterns)
 
 
 def plan(commit: int, changed: Collection[str], table: Mapping[str, costs.FileCosts]) -> Plan:
     """The largest plan within the budget, with variants before shares; or else the smallest."""
-    variants = variants_for(commit, changed)
-    tests = tuple(sorted(path for path in changed if is_test_file(path)))
+    names = list(VARIANTS)
+    names = names[commit % len(names) :] + names[: commit % len(names)]
+    required = [name for name in names if _touches(changed, VARIANTS[name].tests)]
+    called = [name for name in names if _touches(changed, VARIANTS[name].inputs)]
+    variants = tuple(dict.fromkeys([*required, *called, names[0]]))
+    of_variants = [pattern for variant in VARIANTS.values() for pattern in variant.tests]
+    tests = [
+        path for path in sorted(fnmatch.filter(changed, TEST_FILES)) if not _touches([path], of_variants)
+    ]
     plans = [
-        Plan(commit, tests, tuple(variants[:length]), count)
-        for length in range(len(variants), 0, -1)
+        Plan(commit, tuple(tests), variants[:length], count)
+        for length in reversed(range(max(1, len(required)), len(variants) + 1))
         for count in SHARE_COUNTS
     ]
     return next((each for each in plans if each.cost_s(table) <= BUDGET_S), plans[-1])
@@ -157,8 +143,15 @@ def _git(root: Path, *arguments: str) -> str:
     return subprocess.run(["git", *arguments], cwd=root, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def last_recording(root: Path, revision: str) -> str:
-    return _git(root, "log", "-1", "--format=%h", revision, "--", costs.PATH).strip() or revision
+def find_base(root: Path) -> str:
+    """The commit from which changes count."""
+    if base := os.environ.get("SHOAL_BASE"):
+        return base
+    branch = _git(root, "rev-parse", "--symbolic-full-name", "HEAD").strip()
+    upstream = _git(root, "for-each-ref", "--format=%(upstream)", branch).strip()
+    if upstream and _git(root, "rev-list", "-1", f"{upstream}..HEAD"):
+        return _git(root, "merge-base", upstream, "HEAD")[:8]
+    return _git(root, "log", "-1", "--format=%h", "HEAD^", "--", costs.PATH).strip()
 
 
 def changed_since(root: Path, base: str) -> list[str]:
@@ -168,7 +161,7 @@ def changed_since(root: Path, base: str) -> list[str]:
 
 
 def describe(root: Path) -> Iterator[str]:
-    base = os.environ.get("SHOAL_BASE") or last_recording(root, "HEAD^")
+    base = find_base(root)
     table = costs.read(root)
     chosen = plan(int(_git(root, "rev-parse", "HEAD"), 16), changed_since(root, base), table)
     yield from chosen.lanes()
@@ -181,16 +174,5 @@ def describe(root: Path) -> Iterator[str]:
     yield from (f"#   .ci/run {lane:9} {part}" for lane, part in chosen.deferred().items())
 
 
-def main(arguments: list[str]) -> None:
-    match arguments:
-        case ["all"]:
-            print(*LANES, sep="\n")
-        case ["unmeasured"]:
-            changed = changed_since(ROOT, last_recording(ROOT, "HEAD"))
-            print(*(path for path in changed if is_test_file(path)))
-        case _:
-            print(*describe(ROOT), sep="\n")
-
-
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    print(*(LANES if sys.argv[1:] == ["all"] else describe(ROOT)), sep="\n")

@@ -15,7 +15,7 @@ from suite.plan import BUDGET_S, LANES, ROOT, SHARE_COUNTS, VARIANTS, describe, 
 
 TABLE = costs.read(ROOT)
 QUICK_BUDGET_S = 200  # two minutes of two cores, less the time to collect the tests
-COMMITS = range(256)
+COMMITS = range(320)
 
 
 def test_the_table_is_within_its_budgets() -> None:
@@ -54,7 +54,8 @@ def test_the_script_and_the_nightly_workflow_have_every_lane() -> None:
 @pytest.mark.parametrize(
     ("path", "variant"),
     [
-        ("tools/build/effort.py", "fresh"),
+        ("pyproject.toml", "fresh"),
+        ("tests/arm/scenarios.py", "arm"),
         ("node/base/platform.h", "portable"),
         ("node/workers/slot_locks.pyx", "tsan"),
         ("tests/shoal/test_installation.py", "package"),
@@ -65,7 +66,7 @@ def test_a_change_calls_for_its_variant(path: str, variant: str) -> None:
 
 
 def test_the_inputs_of_variants_exist() -> None:
-    assert [each for v in VARIANTS.values() for each in v.inputs if not any(ROOT.glob(each))] == []
+    assert [each for v in VARIANTS.values() for each in v.inputs + v.tests if not any(ROOT.glob(each))] == []
 
 
 def test_shares_shrink_to_make_room_for_changed_tests() -> None:
@@ -77,7 +78,7 @@ def test_shares_shrink_to_make_room_for_changed_tests() -> None:
     assert plan(0, table, table).changed_tests == tuple(table)
 
 
-def test_changes_count_from_the_recording_before_head_or_from_a_given_base(
+def test_changes_count_from_a_given_base_or_the_upstream_or_the_recording_before_head(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     git = [program("git"), "-C", tmp_path, "-c", "user.name=Test", "-c", "user.email=test@example.com"]
@@ -100,5 +101,11 @@ def test_changes_count_from_the_recording_before_head_or_from_a_given_base(
     commit("test_c", measured=True)
     (tmp_path / "tests/x/test_d.py").touch()
     assert changed() == ["b", "c", "d"]
+    subprocess.run([*git, "branch", "--quiet", "pushed"], check=True)
+    subprocess.run([*git, "branch", "--quiet", "--set-upstream-to", "pushed"], check=True)
+    assert changed() == ["b", "c", "d"], "as in a fresh clone"
+    commit("test_d", measured=True)
+    commit("test_e", measured=False)
+    assert changed() == ["d", "e"]
     monkeypatch.setenv("SHOAL_BASE", "HEAD^")
-    assert changed() == ["c", "d"]
+    assert changed() == ["e"]

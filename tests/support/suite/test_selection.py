@@ -12,6 +12,7 @@ import pytest
 from suite import costs
 from suite.metering import CpuClock
 
+METERING = ("-p", "suite.metering")
 NAMES = [f"test_costly[{number}]" for number in range(8)]
 TESTS = """
 import os, pytest
@@ -85,16 +86,33 @@ def test_a_threaded_file_has_workers_in_one_half(root: Path) -> None:
     assert sorted(halves[0] + halves[1]) == ["test_b", "test_c", "test_d"]
 
 
-def test_a_cost_includes_orphans_and_a_part_of_shared_fixtures(root: Path) -> None:
+@pytest.fixture
+def cpu_clock() -> None:
     try:
         CpuClock()
     except pytest.UsageError as error:
         pytest.skip(str(error))
+
+
+@pytest.mark.usefixtures("cpu_clock")
+def test_a_cost_includes_orphans_and_a_part_of_shared_fixtures(root: Path) -> None:
     (root / "tests/test_b.py").write_text(BURNING)
-    passed(root, "-p", "xdist.plugin", "--numprocesses=1", "-p", "suite.metering", "tests/test_b.py")
+    passed(root, "-p", "xdist.plugin", "--numprocesses=1", *METERING, "tests/test_b.py")
     table = costs.read(root)
     measured = table["tests/test_b.py"].extended
     assert measured.keys() == {"test_alone", "test_first", "test_second"}
     assert measured["test_alone"] >= 0.39
     assert 0.19 <= measured["test_second"] < measured["test_alone"]
     assert "test_extended" in table["tests/test_a.py"].extended
+
+
+@pytest.mark.usefixtures("cpu_clock")
+def test_a_file_is_measured_until_it_passes_and_again_when_it_changes(root: Path) -> None:
+    (root / "tests/test_b.py").write_text("def test_b(): assert False")
+    assert len(passed(root, *METERING, status=1)) == 12
+    (root / "tests/test_b.py").write_text("def test_b(): pass")
+    assert passed(root, *METERING) == ["test_b"]
+    assert passed(root, *METERING) == []
+    (root / "tests/test_a.py").write_text("def test_a(): pass")
+    assert passed(root, *METERING) == ["test_a"]
+    passed(root, *METERING, "tests/test_a.py::test_a", status=pytest.ExitCode.USAGE_ERROR)
