@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 PATH = "tests/costs.txt"
-EXTENDED_S = 0.1
+EXTENDED_S = 0.07
 """From this cost on, a test is left out of `make test`."""
-COSTLY_S = 0.5
+COSTLY_S = 0.3
 """From this cost on, CI runs a test only in its share."""
 
 _HEADER = """\
