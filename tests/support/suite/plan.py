@@ -48,6 +48,7 @@ class Variant:
     """
 
     cost_s: float
+    """Twice its duration, since it leaves a core idle at times."""
     inputs: tuple[str, ...]
     tests: tuple[str, ...] = ()
 
@@ -55,10 +56,10 @@ class Variant:
 _BUILD = ("pyproject.toml", "setup.py", "tools/build/*")
 _PLATFORM = ("node/*/platform.*", "node/net/*.h", "node/base/crash.h")
 VARIANTS = {
-    "tsan": Variant(8 * 60, ("node/workers/*.p*", "node/base/parallel.*", "node/net/worker_loops.*")),
+    "tsan": Variant(6 * 60, ("node/workers/*.p*", "node/base/parallel.*", "node/net/worker_loops.*")),
     "portable": Variant(6 * 60, (*_PLATFORM, ".ci/portable", ".ci/macos")),
     "package": Variant(
-        7 * 60, (*_BUILD, "MANIFEST.in"), ("tests/shoal/test_installation.py", "tests/shoal/applications/*")
+        6 * 60, (*_BUILD, "MANIFEST.in"), ("tests/shoal/test_installation.py", "tests/shoal/applications/*")
     ),
     "fresh": Variant(8 * 60, (*_BUILD, "constraints.txt", "Makefile")),
     "arm": Variant(5 * 60, (".ci/arm", "node/engine/core/processor.h"), ("tests/arm/*",)),
