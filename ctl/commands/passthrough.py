@@ -8,7 +8,7 @@ default cluster, or it takes the `y` out of `-sync` as --yes. So the two kinds a
 from __future__ import annotations
 
 import re
-import sys
+from difflib import get_close_matches
 
 import click
 
@@ -16,17 +16,18 @@ from ctl.commands.common import Verb
 from ctl.commands.option_names import meant_options
 
 _is_foreign_option = re.compile(
-    r"--(dry([-_]?run)?|out|db|database|directory|nodes?|cluster|context|socket|sentinel)|-[np]\d+"
+    r"--(dry|out|db|database|directory|nodes?|cluster|context|socket|sentinel)|-n|-[np]\d+"
 ).fullmatch
 """What other verbs and tools take to choose where a command runs, or whether it does."""
+_DASHES = ("-", "\N{EN DASH}", "\N{EM DASH}")  # an editor makes the latter out of two hyphens
 
 
 class PassthroughVerb(Verb):
     """A verb that passes its arguments to the nodes.
 
     An argument is an option only if it is exactly one of the verb's, and stands before `--`. A misspelling
-    of one is refused, since the command might otherwise run on the wrong cluster. An option that does not
-    belong here is refused only at a terminal, since scripts pass arbitrary values.
+    of one is refused, and so is an option such as --dry-run that the verb lacks. Otherwise the command might
+    run on the wrong cluster, or when it was not meant to run at all.
     """
 
     leading_only: tuple[str, ...] = ("-h",)  # for redis-cli, -h is the host
@@ -70,8 +71,7 @@ class PassthroughVerb(Verb):
         """What to do about an argument that follows `passed`. Empty unless it resembles an option."""
         if meant := [each for each in meant_options(name, self) if each not in self.leading_only]:
             return f"write {meant[0]}"
-        return "see --help for those of this verb" if _is_foreign_option(name) and is_at_terminal() else ""
-
-
-def is_at_terminal() -> bool:
-    return all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stdout))
+        if name.startswith(_DASHES) and get_close_matches(name.lower(), ["--dry-run"], cutoff=0.8):
+            has_it = any("--dry-run" in parameter.opts for parameter in self.params)
+            return "write --dry-run" if has_it else f"{self.name} has no dry run, so leave it out"
+        return "see --help for those of this verb" if _is_foreign_option(name) else ""

@@ -59,7 +59,9 @@ COPYING = (
 @click.command("import", cls=Verb, example="ctl cluster import 10.0.0.9:6379 --cutover")
 @click.argument("source", metavar="HOST:PORT|FILE|FOLDER")
 @source_options
-@click.option("--users", is_flag=True, help="Copy the ACL users too, except the default user.")
+@click.option(
+    "--users", is_flag=True, help="Copy the ACL users too, except default; their rules follow --db."
+)
 @click.option("--replace", is_flag=True, help="Replace existing keys; resume a live import.")
 @click.option(
     "--leftovers",
@@ -102,9 +104,9 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     """Import keys from a server, a cluster or a file.
 
     HOST:PORT, or a URL, is a standalone server or any node of another cluster. FILE is an RDB file, an
-    append-only file or its manifest; FOLDER contains an append-only file. Keys are copied, so the source
-    keeps them. Keys that exist in both are listed and not touched, unless --replace or --skip-existing is
-    given.
+    append-only file, its manifest, or commands as for `redis-cli --pipe`; FOLDER contains an append-only
+    file. Keys are copied, so the source keeps them. Keys that exist in both are listed and not touched,
+    unless --replace or --skip-existing is given.
     """
     as_json = options["as_json"]
     source, options = without_url(source, options)

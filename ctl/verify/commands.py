@@ -52,7 +52,7 @@ WAIT = Duration(0.1, 86_400)
 def command(source: str | None, as_json: bool, **options: Any) -> None:
     """Compare the data with a source, or with the replicas.
 
-    The source is a server, any node of another cluster, an RDB file, an append-only file or a backup. Keys,
+    The source is a server, any node of another cluster, a backup, or a file that `import` takes. Keys,
     values, TTLs, consumer groups, functions and search indexes are compared, while clients may keep writing.
     The exit status is 1 unless everything was found equal.
 

@@ -2,7 +2,8 @@
 
 Commands are arrays of bulk strings in canonical form. Annotations may appear between them: lines that start
 with `#` (`#TS:1700000000`, the time of the following commands). The request parser finds the commands
-(aof_framing.pyx). It accepts more than a server writes, so inline and non-canonical commands are damage here.
+(aof_framing.pyx). It accepts more than a server writes, so inline and non-canonical commands are damage here,
+except that `PipeScanner` takes inline ones.
 
 Bytes left over at the end of a file belong to a truncated command.
 
@@ -24,6 +25,8 @@ ZEROS_BYTES_MAX = 64 << 20
 _ANNOTATION_BYTES_MAX = 1024
 _DOLLAR = ord("$")
 _starts_with_size = re.compile(rb"\d+\r\n|\d*\r?\Z").match
+_is_name = re.compile(rb"[A-Za-z_][\w.-]*").fullmatch
+_LINE_SIZES = (256, 65537)  # to look for a line's end in: a usual line, and more than the parser takes
 
 Request = list[bytes]
 
@@ -103,7 +106,7 @@ class AofScanner:
                 self._framer.skip(1)
                 continue
             else:
-                raise AofFormatError(self.offset, f"expected a command, found byte {first[0]:#04x}")
+                item = self._inline()
             if item is None:
                 return
             yield item
@@ -136,6 +139,9 @@ class AofScanner:
             self.check_rest()
         return batch if batch.data else None
 
+    def _inline(self) -> CommandBatch | None:
+        raise AofFormatError(self.offset, f"expected a command, found byte {self._framer.peek(1)[0]:#04x}")
+
     def _annotation(self) -> Annotation | None:
         line, line_end, _ = self._framer.peek(_ANNOTATION_BYTES_MAX + 1).partition(b"\n")
         if not line_end:
@@ -145,6 +151,41 @@ class AofScanner:
         found = Annotation(self.offset, line[1:].rstrip(b"\r"))
         self._framer.skip(len(line) + 1)
         return found
+
+
+class PipeScanner(AofScanner):
+    """Parses input for `redis-cli --pipe`, which may have inline commands too, each in a batch of its own.
+
+    Any line is a request to the parser. So a line that starts with no possible name counts as damage: the
+    remains of a broken array always include one, such as `$3`.
+    """
+
+    def __init__(self, offset: int = 0) -> None:
+        super().__init__(offset, skips_empty_lines=True)
+        self.has_inline = False
+
+    def finish(self) -> Iterator[CommandBatch | Annotation]:
+        """Like `feed`, at the end of the input, whose last line needs no line end."""
+        if b"\r" in (line := self.rest.strip()) and not line.startswith(b"*"):
+            raise AofFormatError(self.offset, "a carriage return does not end a line")
+        return self.feed(b"" if line.startswith(b"*") else b"\n")
+
+    def _inline(self) -> CommandBatch | None:
+        for size in _LINE_SIZES:
+            line, line_end, _ = self._framer.peek(size).partition(b"\n")
+            if line_end:
+                break
+        batch, parser = CommandBatch(self.offset, line + line_end), RequestParser()
+        requests = parser.feed(line + line_end)
+        if b"\0" in line or (requests and not _is_name(requests[0][0])):
+            raise AofFormatError(self.offset, f"expected a command, found {repr(line[:20].rstrip())[1:]}")
+        if parser.error:
+            raise AofFormatError(self.offset, parser.error.decode().removeprefix("Protocol error: "))
+        if not line_end:
+            return None
+        self.has_inline |= bool(requests)
+        self._framer.skip(len(batch.data))
+        return batch
 
 
 def ends_in_zeros(path: str, offset: int) -> bool:

@@ -42,7 +42,14 @@ async def predict(
                 await read_servers(source, order, origin, loader, functions, databases, meter)
                 await unmoved(source, origin)
                 await copy_users(
-                    order.users, source, origin, routes, existing, outcome, _DryRunUsers(target).refusal
+                    order.users,
+                    source,
+                    origin,
+                    order.selection,
+                    routes,
+                    existing,
+                    outcome,
+                    _DryRunUsers(target).refusal,
                 )
         else:
             if contents.snapshot:

@@ -129,7 +129,14 @@ class LiveImport:
         order, outcome = self.order, self.outcome
         run_ids = await source.run_ids() if order.users else []
         new = await copy_users(
-            order.users, source.fleet, source.origin, routes, order.into.existing, outcome, local=order.local
+            order.users,
+            source.fleet,
+            source.origin,
+            order.selection,
+            routes,
+            order.into.existing,
+            outcome,
+            local=order.local,
         )
         self.created_users |= dict.fromkeys(new, run_ids)
 

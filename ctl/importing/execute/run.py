@@ -237,7 +237,14 @@ async def run_import(
                 await read_servers(fleet, order, origin, loader, functions, databases, meter)
                 await unmoved(fleet, origin)
                 await copy_users(
-                    order.users, fleet, origin, routes, order.into.existing, outcome, local=order.local
+                    order.users,
+                    fleet,
+                    origin,
+                    order.selection,
+                    routes,
+                    order.into.existing,
+                    outcome,
+                    local=order.local,
                 )
                 await require_writes_kept(routes, target, outcome)
             await require_no_loss(

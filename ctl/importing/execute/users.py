@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 
 from ctl.backup.plan.restore import Existing, RestoreResult
+from ctl.backup.plan.selection import KeySelection
 from ctl.errors import CtlError, UnreachableError
 from ctl.execute.connect.fleet import Fleet
 from ctl.execute.keys.routes import SlotRouter
@@ -19,7 +20,7 @@ from ctl.execute.read.gather import gather, some_are_silent
 from ctl.execute.read.sharing import can_share, publish
 from ctl.execute.read.users import give_users, save, users_of
 from ctl.inspection import user_digest
-from ctl.plan.users import shared
+from ctl.plan.users import renumbered, shared
 from ctl.snapshot import Address, ClusterSnapshot, server_name
 from ctl.sources.plan.origin import DataSource
 from ctl.text import listed
@@ -70,6 +71,7 @@ async def copy_users(
     are_wanted: bool,
     source: Fleet,
     origin: DataSource,
+    selection: KeySelection,
     routes: SlotRouter,
     existing: Existing,
     outcome: RestoreResult,
@@ -98,7 +100,8 @@ async def copy_users(
     servers = {view.address: server_name(view.info) for view in snapshot.views}
     there = await _cluster_users(fleet, servers)
     logins, knows_logins = await _logins(fleet, servers)
-    for name, rules in users.items():
+    for name, original in users.items():
+        rules = renumbered(original, dict(selection.databases))
         is_login = name in logins
         is_other = name in there and there[name] != {user_digest(rules)}
         if _is_misread(f"{name} {rules}"):
@@ -117,6 +120,8 @@ async def copy_users(
             outcome.skipped[f"ACL user {name}"] = why
         else:
             outcome.users.add(name)
+        if name in outcome.users and rules != original:
+            outcome.notes.append(f"The databases of the ACL user {name} were changed to follow --db.")
     await _save_all(fleet, snapshot, outcome.users, outcome, local)
     return outcome.users.difference(there)
 

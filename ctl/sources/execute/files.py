@@ -1,5 +1,5 @@
-"""Reads and checks a data set in files: an RDB file, a single-file AOF, or a multi-part AOF with its
-manifest.
+"""Reads and checks a data set in files: an RDB file, a single-file AOF, a multi-part AOF with its
+manifest, or input for `redis-cli --pipe`.
 
 Everything is read before anything is written, so what is missing, damaged or cannot be imported is reported
 first. Commands are replayed on this machine (`ctl.backup.execute.restore.replay`). The cluster gets only the
@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 import shutil
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -38,11 +39,18 @@ from ctl.plan.optional_types import TypeCount
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import defaults_of
-from ctl.sources.plan.formats import FileFormat, possible_formats, require_replayable
+from ctl.sources.plan.formats import FileFormat, is_named_aof, possible_formats, require_replayable
 from ctl.sources.plan.origin import DataSource, FileContents
 from ctl.text import name_of
 from node.formats.aof_manifest import Manifest, ManifestError, parse
-from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, ends_in_zeros
+from node.formats.aof_scan import (
+    Annotation,
+    AofFormatError,
+    AofScanner,
+    CommandBatch,
+    PipeScanner,
+    ends_in_zeros,
+)
 from node.formats.batches.keys import KeyBatch
 from node.formats.rdb.errors import RdbError, RdbTruncatedError
 from node.formats.rdb.file import HEADER_BYTES, is_rdb
@@ -119,8 +127,6 @@ def _listed(path: Path) -> list[Path]:
     files = [path.parent / file.name for file in _read(path).files]
     if missing := [file for file in files if not file.is_file()]:
         raise CtlError(f"{missing[0]} is listed in {path.name}, but missing", "Copy all files of the folder.")
-    if empty := [file for file in files if file.suffix == ".rdb" and not file.stat().st_size]:
-        raise CtlError(f"{empty[0]} is truncated: it is empty", "Copy it again.")
     return files
 
 
@@ -152,7 +158,7 @@ async def inspect_files(
         async with temporary_home() as home:
             aof = home / "commands.aof"
             with aof.open("wb") as commands:
-                survey = _FileChecker(commands)
+                survey = _FileChecker(commands, options.file_format if len(files) == 1 else "aof")
                 await TransferMeter(on_progress, "checking", size_bytes).in_thread(
                     partial(read_files, survey, files)
                 )
@@ -288,17 +294,20 @@ class _KeyCounter:
 class _FileChecker:
     """Checks a sequence of files. If they have commands, it joins their intact parts in `aof`."""
 
-    def __init__(self, aof: IO[bytes]) -> None:
+    def __init__(self, aof: IO[bytes], file_format: FileFormat | None) -> None:
         self.snapshot: Path | None = None
         self.base = _KeyCounter()
         self.commands: Counter[bytes] = Counter()
         self.databases = {0}
         self.torn = ""
-        self._has_select = False
+        self._format = file_format
+        self._has_select = self._has_inline = self._has_requests = False
         self._aof = aof
         self._selected = self._selected_in_aof = 0
 
     def formats(self, files: Sequence[Path]) -> tuple[FileFormat, ...]:
+        if self._has_inline:
+            return ("pipe",)
         return possible_formats(
             files, self.commands, has_snapshot=bool(self.snapshot), has_select=self._has_select
         )
@@ -317,24 +326,28 @@ class _FileChecker:
             self.databases.update(self.base.keys)
             if _is_end_mark(path, start):
                 return
-        end = self._read_commands(path, _pieces(path, start, on_bytes), start)
+        elif head.startswith(BOM_UTF8):
+            start = len(BOM_UTF8)
+        is_log = self._format == "aof" if self._format else _resembles_log(path)
+        scanner = AofScanner(start, skips_empty_lines=True) if is_log or self.snapshot else PipeScanner(start)
+        end = self._read_commands(path, scanner, _pieces(path, start, on_bytes))
         if end < (size := path.stat().st_size):
             if not last:
                 raise CtlError(f"{path} ends in the middle of a command, and it is not the last file", CHECK)
             left_out = count(size - end, "byte")
             self.torn = f"{path} ends in the middle of a command; its end is left out ({left_out})"
+        elif not (is_rdb(head) or self._has_requests or path.suffix == ".aof"):
+            # A server that has had no writes leaves an empty AOF. Any other empty file is a failed copy.
+            raise CtlError(f"{path} {'has no commands' if size else 'is empty'}", "Copy or export it again.")
 
-    def _read_commands(self, path: Path, pieces: Iterator[bytes], offset: int) -> int:
+    def _read_commands(self, path: Path, scanner: AofScanner, pieces: Iterator[bytes]) -> int:
         """Counts the commands and returns their end offset. An unfinished transaction is left out."""
-        scanner = AofScanner(offset, skips_empty_lines=True)
         waiting: list[Argv] = []  # since MULTI
         begun: tuple[CommandBatch, int] | None = None
         name = b""
         try:
-            for piece in pieces:
-                for item in scanner.feed(piece):
-                    if not isinstance(item, CommandBatch):
-                        continue
+            for item in _scanned(scanner, pieces):
+                if isinstance(item, CommandBatch):
                     for index, argv in enumerate(item.commands):
                         previous, name = name, argv[0].lower()
                         require_replayable(path, previous, name, argv, is_queued=begun is not None)
@@ -351,9 +364,10 @@ class _FileChecker:
                             waiting = []
             scanner.check_rest()
         except AofFormatError as error:
-            if not ends_in_zeros(str(path), scanner.offset):
-                hint = CHECK if b"\r\n" in scanner.rest else LINE_ENDS
-                raise CtlError(f"{path} is damaged at byte {error.offset:,}: {error}", hint) from error
+            if not (scanner.offset or is_named_aof(path)) or not ends_in_zeros(str(path), scanner.offset):
+                raise _damaged(path, scanner, error, is_first=not name) from error
+        self._has_requests |= bool(name)
+        self._has_inline = isinstance(scanner, PipeScanner) and scanner.has_inline
         return scanner.offset if begun is None else begun[0].offset_of(begun[1])
 
     def _take(self, commands: Sequence[Argv]) -> None:
@@ -375,6 +389,35 @@ class _FileChecker:
         self._aof.write(encode_command(argv))
         self.commands[name] += 1
         self.databases |= databases(argv, self._selected)
+
+
+def _resembles_log(path: Path) -> bool:
+    """Whether a server seems to have written the commands, even if their first bytes are damaged."""
+    with path.open("rb") as file:
+        return is_named_aof(path) and b"\r\n$" in file.read(READ_BYTES)
+
+
+def _scanned(scanner: AofScanner, pieces: Iterator[bytes]) -> Iterator[CommandBatch | Annotation]:
+    for piece in pieces:
+        yield from scanner.feed(piece)
+    if isinstance(scanner, PipeScanner):
+        yield from scanner.finish()
+
+
+def _damaged(path: Path, scanner: AofScanner, error: AofFormatError, *, is_first: bool) -> CtlError:
+    """Names a byte in a file that a program wrote, and a line in one that may have been typed."""
+    if isinstance(scanner, PipeScanner) and (scanner.has_inline or is_first) and scanner.rest[:1] != b"*":
+        with path.open("rb") as file:
+            sizes = (min(READ_BYTES, error.offset - at) for at in range(0, error.offset, READ_BYTES))
+            line = 1 + sum(file.read(size).count(b"\n") for size in sizes)
+        return CtlError(
+            f"{path} cannot be read at line {line:,}: {error}",
+            "Correct that line."
+            if scanner.has_inline
+            else "The file must be an RDB file or an append-only file, or have one command a line.",
+        )
+    hint = LINE_ENDS if scanner.rest.startswith(b"*") and b"\r\n" not in scanner.rest else CHECK
+    return CtlError(f"{path} is damaged at byte {error.offset:,}: {error}", hint)
 
 
 def _is_end_mark(path: Path, offset: int) -> bool:
@@ -405,11 +448,10 @@ def _unusable(path: Path, error: RdbError) -> CtlError:
 
 
 def _check_format(path: Path, head: bytes) -> None:
-    """Raises CtlError for a file that is not in a format that servers write."""
+    """Raises CtlError for a file that has to be converted first, or has lost the start of its snapshot."""
     if packed := next((undo for magic, undo in PACKED.items() if head.startswith(magic)), ""):
         raise CtlError(f"{path} is compressed", f"Decompress it first: {packed} {path}")
-    if head and not head.startswith((b"*", b"#", b"\r\n", b"\n")) and not is_rdb(head):
-        raise CtlError(
-            f"{path} is neither an RDB file nor an append-only file",
-            "Name a file that a server saved, such as dump.rdb.",
-        )
+    if head.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        raise CtlError(f"{path} is UTF-16 text", "Convert it first: iconv -f UTF-16 -t UTF-8")
+    if head and is_rdb(head) is None:
+        raise _unusable(path, RdbTruncatedError(len(head), HEADER_BYTES - len(head)))

@@ -33,14 +33,18 @@ _CLUSTER_LENGTHS = {
 _AFTER_WATCH = (b"watch", b"unwatch", b"multi")
 
 
+def is_named_aof(path: Path) -> bool:
+    return ".aof" in path.suffixes
+
+
 def possible_formats(
     files: Sequence[Path], commands: Iterable[bytes], *, has_snapshot: bool, has_select: bool
 ) -> tuple[FileFormat, ...]:
-    """Every AOF has SELECT before its first write."""
-    is_named_aof = ".aof" in files[0].suffixes
-    if has_snapshot or len(files) > 1 or (is_named_aof and has_select and _OF_CLIENTS.isdisjoint(commands)):
+    """Of files without inline commands. Every AOF has SELECT before its first write."""
+    is_aof = is_named_aof(files[0])
+    if has_snapshot or len(files) > 1 or (is_aof and has_select and _OF_CLIENTS.isdisjoint(commands)):
         return ("aof",)
-    return ("aof", "pipe") if is_named_aof or has_select else ("pipe",)
+    return ("aof", "pipe") if is_aof or has_select else ("pipe",)
 
 
 def require_replayable(path: Path, previous: bytes, name: bytes, argv: Argv, *, is_queued: bool) -> None:

@@ -80,13 +80,12 @@ def test_options_after_the_directives_of_create_are_not_ignored(ctl: Any, watche
         assert not group.directory.exists()
 
 
-@pytest.mark.parametrize("option", ["--dry-run", "--database=3", "--directory", "--context", "-n3", "-p7000"])
-def test_an_option_of_another_verb_stops_the_command_only_at_a_terminal(
-    default: Any, client: Redis, monkeypatch: pytest.MonkeyPatch, option: str
-) -> None:
-    client.set("k", "kept")
-    default("call", "APPEND", "k", option)
-    monkeypatch.setattr("ctl.commands.passthrough.is_at_terminal", lambda: True)
-    assert "put -- before it" in default("call", "UNLINK", "k", option, status=2)
-    default("call", "--", "APPEND", "k", option)
-    assert client.get("k") == f"kept{option}{option}"
+def test_an_option_of_another_verb_stops_the_command(default: Any, client: Redis) -> None:
+    dry_runs = ["--dry-run", "--dry-run=client", "--dryrun", "-dry-run", "--dry-rnu", "\N{EM DASH}dry-run"]
+    options = [*dry_runs, "--database=3", "--directory", "--context", "-n", "-n3", "-p7000"]
+    client.rpush("kept", "first")
+    for option in options:
+        assert "put -- before it" in default("call", "UNLINK", "kept", option, status=2)
+    assert "write --dry-run" in default("set-config", "masteruser", "--Dry_Run", "--yes", status=2)
+    default("call", "RPUSH", "kept", "dry-run", "--", *options)
+    assert client.lrange("kept", 0, -1) == ["first", "dry-run", *options]

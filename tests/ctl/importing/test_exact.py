@@ -103,7 +103,7 @@ def test_commands_of_a_file_that_fail_are_named(target: Side, tmp_path: Path) ->
     done = imported(file_of(tmp_path, "SET k v", "LPUSH k v"), target, status=1)
     assert "WRONGTYPE" in done["skipped"]["LPUSH k"]
     refusal = imported(file_of(tmp_path, "SET k v NEW"), target, "--dry-run", status=1)
-    assert "cannot be replayed" in refusal["error"]
+    assert "cannot be replayed: SET k: ERR syntax error" in refusal["error"]
 
 
 def test_a_file_is_replayed_with_the_defaults_of_the_cluster(target: Side, tmp_path: Path) -> None:

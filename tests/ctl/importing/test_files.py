@@ -183,3 +183,43 @@ def test_databases_in_an_append_only_file_are_chosen(written: Any, target: Any) 
     done = target.json("import", folder, "--yes", "--db", "3")
     assert "Not imported: 81 keys in database 0." in done["notes"]
     assert in_cluster(target) == {b"three": b"4"}
+
+
+def test_plain_command_lines_are_imported(target: Any, tmp_path: Path) -> None:
+    path = tmp_path / "commands.txt"
+    path.write_bytes(
+        b'\xef\xbb\xbfSET quoted "a b\\x00\\n"\r\n\r\n  \n# a comment\n'
+        b"*3\r\n$3\r\nSET\r\n$4\r\nresp\r\n$2\r\n\r\n\r\n"
+        b"multi\nhset\th f 'it\\'s'\nexec\nSET gone 1\nPEXPIREAT gone 1\nAPPEND gone new\n"
+        b"SET long " + b"x" * 60_000 + b"\nSET last caf\xc3\xa9"
+    )
+    target("import", str(path), "--yes")
+    assert in_cluster(target) == {
+        b"quoted": b"a b\0\n",
+        b"resp": b"\r\n",
+        b"h": {b"f": b"it's"},
+        b"gone": b"new",
+        b"long": b"x" * 60_000,
+        b"last": "café".encode(),
+    }
+    assert "6 keys compared: equal" in target("verify", str(path))
+    path.write_bytes(b"SET text a\nINCR text\n")
+    assert "INCR text" in target("import", str(path), "--yes", status=1)
+
+
+def test_a_bad_line_is_named_and_damage_is_not_taken_for_one(target: Any, tmp_path: Path) -> None:
+    resp = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n"
+    for name, data, expected in (
+        ("quote.txt", b'SET a 1\n\nSET b "2\n', "at line 3: unbalanced quotes"),
+        ("nul.txt", b"SET a 1\nSET b 2\0003\n", "at line 2: expected a command"),
+        ("long.txt", b"SET a " + b"x" * 70_000 + b"\n", "at line 1: too big"),
+        ("mac.txt", b"RPUSH l a\rRPUSH l b\r", "carriage return"),
+        ("wide.txt", "SET a 1\n".encode("utf-16"), "UTF-16"),
+        ("table.csv", b"id,name\n1,Ada\n", "one command a line"),
+        ("copy.bak", resp + b"X" + resp[1:], "expected a command, found '$3'"),
+        ("start.aof", b"X" + resp[1:] + resp, "is damaged at byte 0"),
+        ("end.aof", resp + b"DEL a\r\n", "is damaged at byte 27"),
+    ):
+        (tmp_path / name).write_bytes(data)
+        assert expected in target("import", str(tmp_path / name), "--yes", status=1)
+    assert in_cluster(target) == {}

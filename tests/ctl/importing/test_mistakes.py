@@ -62,8 +62,14 @@ def test_truncated_too_new_or_empty_files_are_rejected(target: Any, saved: Path,
     newer = said_of(b"REDIS0099" + intact[9:], 1)
     assert "A newer server" in newer
     assert "rdb-version-check" not in newer, "that is for nodes, not for ctl"
-    assert "is empty" in said_of(b"", 0)
+    assert "is truncated" in said_of(b"RED", 1)
+    assert "cannot be read" in said_of(bytes(4096), 1)
+    assert "has no commands" in said_of(b"\n", 1)
+    assert "is empty" in said_of(b"", 1)
+    assert "is empty" in target("verify", str(tmp_path / "copy.rdb"), status=1)
     assert keys_in(target) == 0
+    (tmp_path / "appendonly.aof").touch()  # as Redis 6 leaves it before the first write
+    target("verify", str(tmp_path / "appendonly.aof"))
 
 
 def test_restore_rejects_an_incomplete_backup(target: Any, saved: Path, tmp_path: Path) -> None:

@@ -106,12 +106,12 @@ def test_a_sentinel_is_no_empty_server(target: Side, ctl: Any) -> None:
             assert "is a sentinel" in said
 
 
-def test_an_empty_base_file_is_truncated(target: Side, ctl: Any, tmp_path: Path) -> None:
+def test_an_empty_base_file_is_refused(target: Side, ctl: Any, tmp_path: Path) -> None:
     (tmp_path / "a.1.base.rdb").touch()
     (tmp_path / "a.1.incr.aof").write_bytes(encode_command(["INCR", "a"]))
     manifest = tmp_path / "a.manifest"
     manifest.write_text("file a.1.base.rdb seq 1 type b\nfile a.1.incr.aof seq 1 type i\n")
-    assert "is truncated" in ctl("import", str(manifest), "--addr", target.address, "--yes", status=1)
+    assert "base.rdb is empty" in ctl("import", str(manifest), "--addr", target.address, "--yes", status=1)
 
 
 def test_a_snapshot_that_does_not_fit_on_the_disk(

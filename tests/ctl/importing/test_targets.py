@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redis import Redis
+from redis.exceptions import NoPermissionError
 
 from ctl.backup.execute.restore.load import KeyLoader
 from ctl.execute.connect.fleet import Fleet
@@ -53,6 +55,32 @@ def test_a_user_of_one_node_is_not_replaced(source: Side, target: Side, ctl: Any
     node.call("CONFIG", "SET", "masteruser", "sync")
     assert "log in with it" in ctl(*command, "--replace")
     assert node.call("ACL", "LIST") == before
+
+
+@pytest.mark.parametrize("is_live", [False, True])
+def test_users_follow_their_databases(is_live: bool, start: Any, target: Side, ctl: Any) -> None:
+    server, options = start("valkey-9/valkey-server"), ("--users", "--db", "0:1", "--db", "1:0")
+    limited, plain = f"limited-{is_live}", f"plain-{is_live}"
+    server.execute_command("ACL", "SETUSER", limited, "on", ">pw", "~*", "+@all", "db=1")
+    server.execute_command("ACL", "SETUSER", plain, "on", ">pw", "~*", "+@read")
+    server.pipeline().set("a", "of 0").select(1).set("a", "of 1").select(0).execute()
+    if is_live:
+        with Import(server.address, target, "--live", *options) as running:
+            wait_until(lambda: target.owner("a").call("ACL", "GETUSER", plain))
+            server.pipeline().select(1).set("mark", 1).select(0).execute()
+            wait_until(lambda: target.call("EXISTS", "mark"))
+            running.stop()
+    else:
+        ctl("import", server.address, "--addr", target.address, *options, "--yes")
+
+    def read(user: str, db: int) -> object:
+        with Redis(port=target.owner("a").port, db=db, username=user, password="pw") as client:
+            return client.get("a")
+
+    assert (read(limited, 0), read(plain, 1)) == (b"of 1", b"of 0")
+    for user, db in ((limited, 1), (plain, 0)):
+        with pytest.raises(NoPermissionError):
+            read(user, db)
 
 
 def test_a_flush_of_a_selected_database_is_made_up_for(source: Side, target: Side) -> None:

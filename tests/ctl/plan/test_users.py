@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from ctl.plan.users import (
     arguments_of,
     is_changed,
     limited_by_database,
     parse_users,
+    renumbered,
     shared,
     understood,
 )
@@ -39,3 +42,30 @@ def test_users_shared_by_all_nodes() -> None:
 def test_equivalent_rules_of_different_versions_compare_equal() -> None:
     assert not is_changed("on #aa ~a +@read -@dangerous", "on ~a #aa sanitize-payload +@read -sort_ro -keys")
     assert is_changed("on #aa ~a +@read", "on #bb ~a +@read")
+
+
+SWAPPED = {0: 1, 1: 0}
+
+
+@pytest.mark.parametrize(
+    ("rules", "targets", "expected"),
+    [
+        ("on db=1 +@all", {}, "on db=1 +@all"),
+        ("on alldbs +@all", SWAPPED, "on alldbs +@all"),
+        ("on ~db=1 db=1 +@all", SWAPPED, "on ~db=1 db=0 +@all"),
+        ("on db=0,1,2 +@all", {1: 7, 2: 3}, "on db=3,7 +@all"),
+        ("on db=1 +@all", {0: 1}, "on resetdbs +@all"),
+        ("on db=0,1 +@all (~a db=1 -@all +get)", SWAPPED, "on db=0,1 +@all (~a db=0 -@all +get)"),
+        ("on db=0 +@all (~a alldbs -@all +get)", SWAPPED, "on db=1 +@all (~a db=1 -@all +get)"),
+        ("on +@all -select +select|1 +select|2", {0: 0, 1: 2}, "on +@all -select +select|2"),
+        ("on +@all -select +select|1", SWAPPED, "on +@all -select +select|0 +select|1"),
+        ("on -@all +@read", {0: 0}, "on -@all +@read"),
+        ("on -@all +@read", {0: 1}, "on db=1 -@all +@read +select|1"),
+        ("on -@all +@read", {3: 0}, "on resetdbs -@all +@read"),
+        ("on -@all +@read (+@connection)", {3: 0}, "on -@all +@read (+@connection)"),
+    ],
+)
+def test_a_user_reaches_the_same_data_in_renumbered_databases(
+    rules: str, targets: dict[int, int], expected: str
+) -> None:
+    assert renumbered(rules, targets) == expected

@@ -36,10 +36,11 @@ MUST_FIT = "Nothing was written. The data must fit into this machine's memory an
 _FAILED = re.compile(
     r"The command '(.*)' at offset (\d+) of the append only file .* failed: (.*)\. It is skip"
 )
-_WARNING = re.compile(r" # (.*?)\.?$", re.MULTILINE)
-_LOCATION = re.compile(
-    r" (at offset \d+ )?(of|reading) the append only file \S+?\.(aof|rdb)( at offset \d+)?"
+_REFUSED = re.compile(
+    r"The command '(.*)' at offset (\d+) of the append only file .* failed: (.*)\. Load the file"
 )
+_WARNING = re.compile(r" # (.*?)\.?$", re.MULTILINE)
+_LOCATION = re.compile(r" (at offset \d+ )?(of|reading) the append only file \S+\.(aof|rdb)( at offset \d+)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +94,7 @@ class ReplayNode:
                 await self._fleet.call(self._address, "SAVE")
             info = await self._fleet.call(self._address, "INFO", "stats")
         except (ReplyError, LinkError) as error:
-            raise _failure(title, error, self._log.read_text(errors="replace")) from error
+            raise _failure(title, error, aof, self._log.read_text(errors="replace")) from error
         assert isinstance(info, bytes), info
         failures = int(parse_info(info.decode())["unexpected_error_replies"])
         log = self._log.read_text(errors="replace")
@@ -154,8 +155,12 @@ async def _within_memory(title: str) -> AsyncIterator[None]:
         raise primary_exception(group) from None
 
 
-def _failure(title: str, error: Exception, log: str) -> CtlError:
+def _failure(title: str, error: Exception, aof: Path, log: str) -> CtlError:
     """A node exits if it cannot load its file, and logs why."""
+    for name, offset, why in _REFUSED.findall(log):
+        return CtlError(
+            f"{title} cannot be replayed: {_named(aof, name, offset)}: {why}", "Nothing was written."
+        )
     reasons = [line for line in _WARNING.findall(log) if _LOCATION.search(line) and not _FAILED.search(line)]
     if reasons:
         why = _LOCATION.sub("", reasons[-1])
@@ -166,10 +171,15 @@ def _failure(title: str, error: Exception, log: str) -> CtlError:
 def _skipped(aof: Path, log: str, failures: int) -> Iterator[tuple[str, str]]:
     """What the node has skipped, and why. It logs only the first few `failures`."""
     logged = _FAILED.findall(log)
-    with aof.open("rb") as file:
-        for name, offset, why in logged:
-            file.seek(int(offset))
-            subject = name_of(b"".join(file.read(200).split(b"\r\n")[4:5]))
-            yield f"{title_of(name.encode())} {subject}", why
+    for name, offset, why in logged:
+        yield _named(aof, name, offset), why
     if failures > len(logged):
         yield count(failures - len(logged), "further command"), "failed too"
+
+
+def _named(aof: Path, name: str, offset: str) -> str:
+    """The command at `offset`, with its first argument."""
+    with aof.open("rb") as file:
+        file.seek(int(offset))
+        subject = name_of(b"".join(file.read(200).split(b"\r\n")[4:5]))
+    return f"{title_of(name.encode())} {subject}"
