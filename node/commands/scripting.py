@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.registry.args import SYNTAX
 from node.registry.help import help_reply
 from node.registry.spec import ALLOW_BUSY, LOADING, NOSCRIPT, STALE, Route, command, container
 from node.resp.encode import OK, bulk
@@ -91,6 +92,20 @@ def script_debug(scripting: Scripting, client: Client, argv: list[bytes]) -> byt
 
 
 @command(
+    b"SCRIPT|CONFINE", arity=3, group="scripting", since="1.0.0", categories=_CATEGORIES, complexity="O(1)",
+    flags=NOSCRIPT | LOADING | STALE | ALLOW_BUSY, needs=Scripting, route=Route.ONE_NODE,
+)  # fmt: skip
+def script_confine(scripting: Scripting, client: Client, argv: list[bytes]) -> bytes:
+    """Keeps this connection's scripts and functions to the slot of their keys, as a proxy port does."""
+    if scripting.exchange is None:
+        raise CommandError(b"ERR This instance has cluster support disabled")
+    if argv[2].upper() not in (b"ON", b"OFF"):
+        raise CommandError(SYNTAX)
+    (scripting.confined.add if argv[2].upper() == b"ON" else scripting.confined.discard)(client)
+    return OK
+
+
+@command(
     b"SCRIPT|HELP", arity=2, group="scripting", since="5.0.0", flags=LOADING | STALE, categories=_CATEGORIES,
     complexity="O(1)", route=Route.ANYWHERE,
 )  # fmt: skip
@@ -99,6 +114,8 @@ def script_help(_client: Client, _argv: list[bytes]) -> bytes:
     return help_reply(
         "SCRIPT",
         (
+            "CONFINE (ON|OFF)",
+            "    Keep this connection's scripts to the slot of their keys, as a proxy port does.",
             "DEBUG (YES|SYNC|NO)",
             "    Set the debug mode for subsequent scripts executed.",
             "EXISTS <sha1> [<sha1> ...]",

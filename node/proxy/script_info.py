@@ -31,8 +31,8 @@ from node.resp.encode import RESP2, RESP3, error
 from node.scripting.service import Scripting
 
 _UNFORESEEN = error(
-    b"ERR On a proxy port, this INFO would give the figures of one shard. Ask for INFO server, or write "
-    b"the command and its sections as strings. A module's command must be sent by itself."
+    b"ERR This INFO would give the figures of one shard. Ask for INFO server, or write the command and its "
+    b"sections as strings, and use a proxy port. A module's command must be sent by itself."
 )
 
 

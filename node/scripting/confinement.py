@@ -1,6 +1,7 @@
 """What a script or a module's command may call for a client of a proxy port.
 
 It runs at one node and cannot wait for others. So a call is refused if its reply would cover only one shard.
+A client of a node's own port, such as `ctl shell`, gets the same for its scripts with SCRIPT CONFINE.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ def remedy(command: Command, caller: bytes) -> bytes:
     """The advice for a call that `needs_other_nodes`."""
     if command.uses_database:
         return b"Send it outside %b, or %b." % (caller, ANY_KEYS)
-    return b"Send it outside %b." % caller if command.route <= Route.SESSION else b"Use a node's own port."
+    return b"Send it outside %b." % caller if command.route <= Route.SESSION else b"Send it to one node."
 
 
 def info_sections(text: bytes, name: bytes) -> tuple[bytes, ...]:

@@ -10,7 +10,7 @@ cdef class Evaluation:
     cdef readonly ScriptCalls runs
     cdef readonly object scripts
     cdef public object loaded, exchange, subscribers
-    cdef public set debugged, resumed, counts_at_exec
+    cdef public set confined, debugged, resumed, counts_at_exec
     cdef readonly dict counted, reports
     cdef public int64_t one_at_a_time_ns
     cdef dict _by_text, _by_name, _names

@@ -14,6 +14,7 @@ class Evaluation:
     runs: ScriptSupervisor
     scripts: ScriptCache
     loaded: FunctionLibraries | None
+    confined: set[Client]
     debugged: set[int]
     exchange: ScriptSource | None
     resumed: set[Client]

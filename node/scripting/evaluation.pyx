@@ -30,6 +30,7 @@ cdef class Evaluation:
     """Runs EVAL, FCALL and their variants.
 
     `loaded` has the function libraries, or is None. `debugged` has the ids of the clients that want the debugger.
+    `confined` has those that have sent SCRIPT CONFINE ON.
 
     `exchange` is None outside a cluster. `resumed` has the clients whose next request has already waited for it.
 
@@ -43,6 +44,7 @@ cdef class Evaluation:
     def __init__(self, ScriptCalls runs not None, scripts):
         self.runs, self.scripts, self._by_text, self._by_name = runs, scripts, scripts.by_text, scripts.by_name
         self.resumed, self.counts_at_exec, self.counted, self.reports, self._names = set(), set(), {}, {}, {}
+        self.confined = set()
 
     cdef int eval(self, Call call, bint by_name, bint read_only) except -1:
         cdef int key_count = _key_count(call, b"ERR value is not an integer or out of range")
@@ -88,6 +90,8 @@ cdef class Evaluation:
         run.caller, run.slot = call, call.locate(3).slot if key_count else call.db.only_slot
         if call.client.proxy is not None or call.client.origin_id:
             run.source, run.scripting = source, None if source.may_use_count is False else self
+        elif self.confined and call.client in self.confined:
+            run.source = source
         runs.check(run, read_only)
         job.name, job.name_bytes, job.library, job.key_count = name, len(name), library, key_count
         job.count, job.argv, job.sizes, job.args_bytes = call.argc - 3, &call.argv[3], &call.sizes[3], 0

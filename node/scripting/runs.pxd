@@ -30,7 +30,7 @@ cdef class Run:
     cdef list _argv
     cdef frozenset declared  # its keys, once they are needed
     cdef Call caller  # whose request it is, while `_argv` is None
-    cdef object source  # None unless its client came by a proxy port
+    cdef object source  # None unless it is confined: see node.scripting.confinement
     cdef object scripting  # None unless it may need the whole cluster's count for a PUBLISH
     cdef int flags
     cdef int slot  # of its keys, or NO_SLOT

@@ -219,7 +219,7 @@ cdef class ScriptCalls(Commands):
                 call.fail(self.deps.forbidden(run.client, call.command, call.arguments()) or b"")
         if run.read_only and flags & (WRITE | MAY_REPLICATE):
             call.reply_error(b"ERR Write commands are not allowed from read-only scripts.")
-        if not call.error.size and (run.client.proxy is not None or run.client.origin_id):
+        if not call.error.size and run.source is not None:
             _confine(run, call)
         if call.error.size or run.client.from_primary:
             return 0
@@ -324,7 +324,7 @@ cdef void _add_to_reply(Call call, int64_t more) noexcept nogil:
 
 
 cdef int _confine(Run run, Call call) except -1 nogil:
-    """Keeps the script of a proxy port's client to its own slot, so that its result never depends on where the others are."""
+    """Keeps a script to its own slot, so that its result never depends on where the others are."""
     cdef int route = call.command.route
     if route == FANOUT or route >= SESSION:
         with gil:
@@ -332,7 +332,7 @@ cdef int _confine(Run run, Call call) except -1 nogil:
                 stays_in_one_shard(call.command) and bytearray_data(run.client.served)[0] == SERVED and _may_span(run)
             ):
                 return call.fail(
-                    b"ERR A script runs on one shard, so it cannot call '%b' on a proxy port. %b"
+                    b"ERR A script runs on one shard, so it cannot call '%b' for the whole cluster. %b"
                     % (call.command.title, remedy(call.command, b"the script"))
                 )
     if not call.command.has_keys:

@@ -63,6 +63,7 @@ class Scripting(Evaluation):
             is_moving_slot=is_moving_slot,
         )
         self.debugged = self.debugger.wanted
+        context.clients.on_removed.append(self.confined.discard)
 
     def _new_interpreter(self) -> Interpreter:
         """Creates a Lua state. Raises CommandError."""

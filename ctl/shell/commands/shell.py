@@ -14,7 +14,7 @@ import click
 from ctl.commands.addresses import URLS_SELECT_DATABASE, database_in_urls, node_name
 from ctl.commands.common import json_option, run, seeds_of, target, target_options, yes_option
 from ctl.commands.durations import Duration
-from ctl.commands.passthrough import PassthroughVerb, is_at_terminal
+from ctl.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_OK, CtlError, UsageError
 from ctl.execute.local.cluster import load
 from ctl.sentinel.commands.common import (
@@ -56,7 +56,7 @@ class ShellVerb(PassthroughVerb):
         if name not in _SCAN_OPTIONS:
             return super().remedy_for(name, passed)
         is_mistake = name == "--scan" or passed[0].lower() in ("del", "unlink")
-        return "list keys with --scan and no command" if is_mistake and is_at_terminal() else ""
+        return "list keys with --scan and no command" if is_mistake else ""
 
 
 @click.command("shell", cls=ShellVerb, example="ctl shell --db 1 HGETALL user:7")

@@ -34,6 +34,7 @@ SETTINGS = frozenset(
     + [f"himport|{name}" for name in ("discard", "discardall", "prepare")]
 )
 """Commands that change the state of a connection."""
+CONFINE = "script|confine"
 _FIELDSET = "himport "
 _INCOMPLETE = object()
 _DRAIN_S = 0.05
@@ -75,6 +76,7 @@ class Connection:
         self._unanswered = 0
         self.is_closed = False
         self.is_identified = False
+        self.refuses_to_confine = False
         transport, _ = stream.detach()
         transport = transport.transport_stream if isinstance(transport, trio.SSLStream) else transport
         assert isinstance(transport, trio.SocketStream)
@@ -85,6 +87,11 @@ class Connection:
     @property
     def is_idle(self) -> bool:
         return not (self.is_closed or self._unanswered)
+
+    def record(self, settings: dict[str, Argv]) -> None:
+        if "auth" in settings:  # the node may give this user another answer
+            self.settings.pop(CONFINE, None)
+        self.settings |= settings
 
     async def is_usable(self) -> bool:
         """Notices a connection that ended while idle, where a write would be left in doubt needlessly."""
@@ -175,7 +182,7 @@ class Pool:
             fieldsets = (each for each in self.settings if each.startswith(_FIELDSET))
             changed = {each: [argv[0], b"DISCARD", self.settings[each][2]] for each in fieldsets}
         self.settings |= changed
-        connection.settings |= changed
+        connection.record(changed)
 
     async def get(self, node: Address, command: Sequence[bytes] = ()) -> Connection:
         """Raises LinkError, or ReplyError if the node refuses a setting. `command` is what will be sent."""
@@ -255,14 +262,19 @@ class Pool:
         connection.on_silence = self._on_silence
 
     async def configure(self, connection: Connection, names: Sequence[str] | None = None) -> None:
-        """Applies the settings with these `names`, or all. A node may refuse a fieldset, and serve on."""
+        """Applies the settings with these `names`, or all.
+
+        A node may refuse a fieldset or SCRIPT CONFINE, and serve on.
+        """
         for name in sorted(self.settings) if names is None else names:  # AUTH comes first
-            if name == "readonly" and connection.proxied_by:  # a proxy port refuses it
+            if name in ("readonly", CONFINE) and connection.proxied_by:  # a proxy port refuses them
                 continue
             if connection.settings.get(name) != (argv := self.settings[name]):
                 [reply] = await connection.call(argv)
-                if not isinstance(reply, ReplyError):
-                    connection.settings[name] = argv
+                if name == CONFINE:
+                    connection.refuses_to_confine = isinstance(reply, ReplyError)
+                if not isinstance(reply, ReplyError) or name == CONFINE:
+                    connection.record({name: argv})
                 elif not name.startswith(_FIELDSET):
                     raise reply
                 elif name in connection.settings:  # it still has the former fields

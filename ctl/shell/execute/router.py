@@ -16,6 +16,7 @@ from ctl.execute.connect.fleet import concurrently
 from ctl.execute.connect.redirects import Redirect, RetryPolicy, parse_redirect, route, send
 from ctl.pin import Pin
 from ctl.shell.execute.connections import (
+    CONFINE,
     Connection,
     NoAnswerError,
     OtherServerError,
@@ -26,7 +27,14 @@ from ctl.shell.execute.connections import (
 )
 from ctl.shell.execute.proxy import ProxyPort, require_keys_together
 from ctl.shell.execute.topology import Topology
-from ctl.shell.plan.policies import ACROSS_SLOTS, BY_SLOT_NUMBER, DATABASE_WIDE, WRITING_SCRIPTS
+from ctl.shell.plan.policies import (
+    ACROSS_SLOTS,
+    BY_SLOT_NUMBER,
+    CHOOSE_NODE,
+    DATABASE_WIDE,
+    WRITING_SCRIPTS,
+    is_keyless_script,
+)
 from ctl.shell.plan.table import Argv, Spec
 from ctl.snapshot import Address
 from gossip.slots import SLOT_COUNT, database_slot, slot_in
@@ -93,6 +101,29 @@ class Router:
     def fails_over(self) -> bool:
         return self.topology.fails_over and self.pinned is None
 
+    @property
+    def confines_scripts(self) -> bool:
+        """Whether a script could pass off one shard's keys as the cluster's."""
+        return self.is_sharded and not self.topology.has_one_owner
+
+    def prepare_for_scripts(self) -> None:
+        """Has the nodes confine scripts as a proxy port does, or stop doing so."""
+        if self.confines_scripts or CONFINE in self.pool.settings:
+            self.pool.settings[CONFINE] = [b"SCRIPT", b"CONFINE", b"ON" if self.confines_scripts else b"OFF"]
+
+    def require_confined(self, request: Request, connection: Connection, *, selects: bool = False) -> None:
+        """Raises ReplyError for a script without keys, unless the node confines it or has all its database.
+
+        `selects` is set if a SELECT is queued before it.
+        """
+        if not (connection.refuses_to_confine and self.confines_scripts and is_keyless_script(*request)):
+            return
+        if selects or self.pool.db not in self.topology.unsharded:
+            raise ReplyError(
+                f"ERR a script without keys would see only one shard, and {connection.node} refuses "
+                f"SCRIPT CONFINE; {CHOOSE_NODE}"
+            )
+
     def slot_of(self, request: Request) -> int | None:
         spec, argv = request
         if not self.is_sharded:
@@ -148,6 +179,7 @@ class Router:
 
         async def exchange(node: Address, _numbers: list[int], asking: bool) -> list[Value]:
             used.append(connection := await (self.proxy.connect() if by_proxy else self.pool.get(node, argv)))
+            self.require_confined(request, connection)
             try:
                 replies = await send(connection.pipeline, [argv], asking=asking)
             except LinkError as error:

@@ -9,7 +9,7 @@ from functools import cache
 from ctl.errors import CtlError, UnreachableError, UsageError
 from ctl.execute.read.gather import refused
 from ctl.plan.failover import find_one
-from ctl.shell.execute.connections import SETTINGS, Value, settings_in
+from ctl.shell.execute.connections import CONFINE, SETTINGS, Value, settings_in
 from ctl.shell.execute.fanout import broadcast, key_by_key
 from ctl.shell.execute.keyspace import on_all_keys
 from ctl.shell.execute.proxy import KeysApartError, NoProxyError, SilentProxyError
@@ -21,10 +21,10 @@ from ctl.shell.plan.policies import (
     CHOOSE_NODE,
     DATABASE_WIDE,
     ON_ALL_KEYS,
+    SCRIPTS,
     SPLIT,
     WAITS,
     is_keyless_script,
-    needs_all_keys,
     needs_node,
     policy_of,
 )
@@ -35,6 +35,7 @@ from node.resp.client import ReplyError
 
 _UNSUPPORTED = {
     **dict.fromkeys(("punsubscribe", "sunsubscribe", "unsubscribe"), "Ctrl-C ends a subscription"),
+    CONFINE: "it confines scripts by itself, unless you choose a node",
     **dict.fromkeys(
         ("client|reply", "psync", "replconf", "script|debug", "sync"), "it needs one reply to each command"
     ),
@@ -94,6 +95,8 @@ class Session:
                 self.router.pinned = Address.parse(f"{home.host}:{name}" if name.isdecimal() else name)
             except ValueError as error:
                 raise UsageError(str(error)) from None
+        if CONFINE in self.router.pool.settings:
+            self.router.prepare_for_scripts()
 
     async def manual(self) -> Manual:
         if not self._manual.has_syntax:
@@ -114,6 +117,7 @@ class Session:
     async def execute(self, request: Request) -> Value:
         """Returns the reply, which may be an error. A subscription returns only if it fails."""
         self.topology.is_stale |= request.spec.name in BY_SLOT_NUMBER  # a former owner would not redirect
+        self.topology.is_stale |= self.topology.has_one_owner and is_keyless_script(*request)  # likewise
         try:
             await self.topology.update()
             return await self._dispatch(request)
@@ -143,6 +147,8 @@ class Session:
             self._check_scope(request)
         if transaction.is_open:
             return await self._in_transaction(request)
+        if spec.name in SCRIPTS or spec.name == "multi":
+            self.router.prepare_for_scripts()
         if spec.name == "multi":
             return await transaction.begin(request)
         if spec.name == "watch":
@@ -159,17 +165,13 @@ class Session:
 
     def _check_scope(self, request: Request) -> None:
         """Keeps one node's answer from passing for the cluster's."""
-        spec, argv = request
+        spec = request.spec
         if spec.name not in STREAMS | SETTINGS and needs_node(
             spec, has_table=bool(self.topology.table.specs)
         ):
             raise ReplyError(f"ERR {spec.title} acts on a single node; {CHOOSE_NODE}")
         if spec.name == "publish":
             self._warn_once("PUBLISH reaches all subscribers, but counts only those of one node")
-        if is_keyless_script(spec, argv) and not (self._is_unsharded or self.topology.is_one_shard):
-            if needs_all_keys(argv[1]):
-                raise ReplyError(f"ERR the script would see the keys of only one shard; {CHOOSE_NODE}")
-            self._warn_once("a script without keys runs on only one shard")
 
     @property
     def _is_unsharded(self) -> bool:

@@ -48,7 +48,7 @@ class Topology:
         self.refusal = ""
         self.owners: list[Address | None] = [None] * SLOT_COUNT
         self.unsharded = range(0)
-        self.is_one_shard = False
+        self.has_one_owner = self.is_one_shard = False
         self._candidates = list(seeds)
         self._pin = Pin()
         self._is_secure = credentials.tls is not None
@@ -216,7 +216,8 @@ class Topology:
     def _learn(self, view: NodeView) -> None:
         self.is_cluster, self.view = True, view
         self.unsharded = view.unsharded or self.unsharded
-        self.is_one_shard = view.has_one_shard and sum(bool(line.slots) for line in view.lines) == 1
+        self.has_one_owner = sum(bool(line.slots) for line in view.lines) == 1
+        self.is_one_shard = view.has_one_shard and self.has_one_owner
         nodes: dict[Address, NodeLine] = {}
         # A lost member's address may be another member's now.
         for line in sorted(view.others, key=lambda line: (line.failed, not line.link_up, not line.slots)):

@@ -147,6 +147,8 @@ class Transaction:
             )
         try:
             for _ in range(REDIRECTS_MAX):
+                for request in self._queued if argv == [b"EXEC"] else ():  # only now is the node certain
+                    self._router.require_confined(request, self._connection, selects=bool(self.selected))
                 if argv == [b"EXEC"] and self._asked_by and self._asked_by != self._connection.node:
                     await self._require_keys_moved(self._asked_by, self._connection.node)
                 reply = await self._call(self._connection, argv)

@@ -22,6 +22,7 @@ FLUSHES = frozenset({"flushall", "flushdb"})
 ON_ALL_KEYS = DATABASE_WIDE | FLUSHES
 BY_SLOT_NUMBER = frozenset({"cluster|countkeysinslot", "cluster|getkeysinslot"})
 WRITING_SCRIPTS = frozenset({"eval", "evalsha", "fcall"})
+SCRIPTS = WRITING_SCRIPTS | {f"{name}_ro" for name in WRITING_SCRIPTS}
 WAITS = frozenset({"wait", "waitaof"})
 RECONFIGURING = frozenset({"acl|deluser", "acl|load", "acl|setuser", "config|set"})
 """A failed node would return without these changes, so they are incomplete until it has them."""
@@ -97,7 +98,6 @@ _MAY_ADMINISTER = re.compile(
     r"(client|cluster|commandlog|debug|failover|function\|stats|hotkeys|latency|memory|module|pfselftest"
     r"|replicaof|shutdown|slaveof|slowlog)\b"
 ).match
-_CALLS_ON_ALL_KEYS = re.compile(rf"""(?i)call\s*\(?\s*["']({"|".join(ON_ALL_KEYS)})["']""".encode()).search
 
 SPLIT: dict[str, tuple[int, Merge]] = {
     "mget": (1, lambda replies: list(chain.from_iterable(replies))),
@@ -129,9 +129,4 @@ def needs_node(spec: Spec, *, has_table: bool) -> bool:
 
 
 def is_keyless_script(spec: Spec, argv: Argv) -> bool:
-    return spec.name.removesuffix("_ro") in WRITING_SCRIPTS and len(argv) > 2 and argv[2] == b"0"
-
-
-def needs_all_keys(script: bytes) -> bool:
-    """Whether the text of a script plainly calls a command such as KEYS."""
-    return _CALLS_ON_ALL_KEYS(script) is not None
+    return spec.name in SCRIPTS and len(argv) > 2 and argv[2] == b"0"

@@ -154,14 +154,34 @@ def test_keys_are_counted_once_while_their_slot_moves(piped, cluster):
 
 
 def test_one_nodes_answer_does_not_pass_for_the_clusters(shell, cluster):
-    count = """EVAL "return #redis.call('keys', '*')" 0"""
-    for line in (count, "CLIENT TRACKING on BCAST", "ASKING", "TRIMSLOTS RANGES 1 0 0"):
+    for line in ("CLIENT TRACKING on BCAST", "ASKING", "TRIMSLOTS RANGES 1 0 0"):
         assert "choose a node" in shell(cluster.url, typed=line, status=1).stderr
-    assert shell.replies(cluster.url, count, "--node", str(cluster.nodes[0].port)) == [0]
     assert shell.replies(cluster.url, "MULTI; CLUSTER COUNTKEYSINSLOT 1; EXEC", status=1)[1] == "-ERR"
-    for line in ("PUBLISH nobody hi\n", "EVAL 'return 0' 0\n"):
-        result = shell(cluster.url, typed=line * 2)
-        assert (result.stdout, result.stderr.count(" only ")) == ("0\n0\n", 1)
+    result = shell(cluster.url, typed="PUBLISH nobody hi\n" * 2)
+    assert (result.stdout, result.stderr.count(" only ")) == ("0\n0\n", 1)
+
+
+def test_a_script_does_not_count_one_shard_for_the_cluster(shell, cluster):
+    node, count = cluster.primary_of("a"), "return redis.call('DB'..'SIZE')"
+    is_shoal = b"shoal_version:" in node.call("INFO", "server")
+    library = "#!lua name=counts\\nredis.register_function{function_name='count', flags={'no-writes'}, "
+    library += f"callback=function() {count} end}}"
+    script = f'MSET a 1 b 2 c 3; SCRIPT LOAD "{count}"; FUNCTION LOAD REPLACE "{library}"'
+    _, sha, _ = shell.replies(cluster.url, script)
+    sources = {"EVAL": f'"{count}"', "EVALSHA": sha, "FCALL": "count"}
+    calls = [f"{name}{ending} {source}" for name, source in sources.items() for ending in ("", "_RO")]
+    for keys in ("0", "1 a") if is_shoal else ("0",):
+        lines = ";".join(f"{call} {keys}" for call in calls)
+        assert shell.replies(cluster.url, lines, status=1) == ["-ERR"] * 6
+    for key in "abc":  # the transaction moves to the key's node
+        said = shell(cluster.url, typed=f"MULTI\n{calls[0]} 0\nGET {key}\nEXEC", status=1).output
+        assert ("runs on one shard" if is_shoal else "choose a node") in said
+    script = f"{calls[0]} 0; NODE {node.port}; {calls[0]} 0; NODE; {calls[0]} 0; RESET; {calls[0]} 0"
+    replies = shell.replies(cluster.url, script, status=1)
+    assert [reply for reply in replies if reply not in ("OK", "RESET")] == ["-ERR", 1, "-ERR", "-ERR"]
+    assert node.call("EVAL", count, 0) == 1
+    script = """EVAL "return redis.call('GET', KEYS[1])" 1 b; EVAL 'return 7' 0"""
+    assert shell.replies(cluster.url, script, status=int(not is_shoal)) == ["2", 7 if is_shoal else "-ERR"]
 
 
 def test_a_pattern_gets_every_event_and_message_once(shell, piped, cluster):

@@ -35,7 +35,6 @@ def run(line, status=0, **env):
         "--scan --pattern user* -p PORT -a -h -n 2",
         "--scan --pattern -p -p PORT -a -h -n 2",
         "-p PORT -a -h MGET --scan-me --pattern --count -c -3 -all",
-        "-p PORT -a -h UNLINK --scan --pattern --count --dry-run --database=3",
     ],
 )
 def test_the_same_line_prints_the_same(node, line):
@@ -85,16 +84,14 @@ def test_translation(typed, meant):
         ("-xh 127.0.0.1 SET k", "separately"),
         ("-yh 127.0.0.1 FLUSHALL", "separately"),
         ("--pattern x", "need --scan"),
+        ("DEL k --scan", "--scan and no command"),
+        ("DEL --pattern k", "--scan and no command"),
+        ("unlink k --count 5", "--scan and no command"),
+        ("DEL k --dry-run", "no dry run, so leave it out, or put -- before it"),
     ],
 )
 def test_mistakes_fail_with_a_remedy(node, line, remedy):
     assert remedy in run(f"-p {node.port} {line}", status=2)
-
-
-@pytest.mark.parametrize("line", ["DEL k --scan", "DEL --pattern k", "unlink k --count 5"])
-def test_a_misplaced_scan_fails_at_a_terminal(node, monkeypatch, line):
-    monkeypatch.setattr("ctl.shell.commands.shell.is_at_terminal", lambda: True)
-    assert "--scan and no command" in run(f"-p {node.port} {line}", status=2)
 
 
 def test_a_lone_h_prints_the_help():

@@ -54,6 +54,7 @@ OUR_OWN = {
     "cluster|voters",
     "ft._merge",
     "ft._names",
+    "script|confine",
 }
 
 
