@@ -182,6 +182,11 @@ class Core:
                 ctx.log(LogLevel.WARNING, f"Closing cluster bus link with {who}: {problem}")
                 self._parts.links.close(link)
 
+    def watch_machine(self, member: Member, now_ms: int) -> None:
+        """Keep the member's `is_silent` current from now on. RoutesChanged follows each change."""
+        with self._input(now_ms):
+            self._parts.silence.watch(member)
+
     # messages
 
     def receive(self, link_id: LinkId, message: Message, now_ms: int) -> None:
@@ -434,6 +439,11 @@ class Core:
         with self._input(now_ms):
             self._parts.data_loss.begin(is_empty=False)
 
+    def stopping(self, now_ms: int) -> None:
+        """Report that the process has made its last change, and is about to exit."""
+        with self._input(now_ms) as ctx:
+            self._parts.lag.require(ctx.host.data_offset())
+
     def contest_primary(self, now_ms: int) -> bool:
         """Replace our restarted primary unless it has served, because our data is newer than what it has
         loaded. Returns False if we may not.
@@ -522,6 +532,11 @@ class Core:
         """Why the cluster state is not ok."""
         return self._parts.health.down
 
+    @property
+    def holds_requests(self) -> bool:
+        """Whether requests are to wait, though the state is not ok. RoutesChanged follows each change."""
+        return self._parts.health.holds
+
     def keep_whole(self) -> None:
         """Record in nodes.conf whether our files hold what we acknowledge. Call this before each
         acknowledgement, and on a leader whenever the answer may have changed.
@@ -583,7 +598,8 @@ class Core:
     def leads(self) -> bool:
         """Whether this primary may confirm writes. A manual failover's pause lets the last ones finish."""
         if self._ctx.is_recorded:
-            return self._ctx.is_leader and (self._ctx.ok or self.down is DownReason.UNCOVERED)
+            is_up = self._ctx.ok or self.holds_requests or self.down is DownReason.UNCOVERED
+            return self._ctx.is_leader and is_up
         return self._ctx.ok and (self._ctx.manual.paused or not awaits_candidate(self._ctx))
 
     # the durable mode (`gossip.durable`)

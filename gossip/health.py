@@ -27,6 +27,10 @@ the silent in good time (`gossip.bus.heartbeats`).
 The time left until then is the primary's *lease*, whether it votes or not. When the voters change, it keeps
 that lease, and so serves on while it pings the new ones. `gossip.voting.voter_change` waits for that.
 
+A primary that loses the majority may only have been busy, or the network may have paused. So at first it
+*holds* its clients' requests, and refuses them only once they have waited for HOLD_MS. No successor could
+have served them much sooner. If the majority is back by then, they wait on until the primary serves.
+
 A primary waits before it reports ok again. After being in a minority it waits for the node timeout, clamped
 to 0.5 to 5 s, so that it can learn whether it was replaced. It skips that wait if it had been in the minority
 since it started, because a majority has then just confirmed it. A primary restarted with slots waits
@@ -44,7 +48,7 @@ from enum import Enum
 
 from gossip.bus.heartbeats import PERIOD_MS, Heartbeats
 from gossip.bus.sender import Sender
-from gossip.bus.silence import Silence
+from gossip.bus.silence import VOTERS_MS, Silence
 from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.elections.succession import Succession
@@ -64,6 +68,7 @@ REACH_OUT_FRACTION = 4
 AHEAD_FRACTION = 8
 """It then pings enough of them to gain the node timeout divided by this."""
 REACH_OUT_AGAIN_MS = 100
+HOLD_MS = VOTERS_MS
 
 
 class DownReason(Enum):
@@ -82,7 +87,8 @@ class DownReason(Enum):
 class Health:
     """Decides whether this node may serve.
 
-    `down` is the current verdict; `Context.ok` is the same as a boolean.
+    `down` is the current verdict; `Context.ok` is the same as a boolean. While the node `holds`, it is down,
+    but its clients' requests are to wait.
     """
 
     def __init__(
@@ -114,6 +120,8 @@ class Health:
         self._quorum_due_ms = 0
         self._majority_ms = 0  # when we had last heard from a majority, as of `_is_minority`
         self._kept_ms = 0  # the same for the voters of earlier stages
+        self._held_ms = 0
+        self.holds = False
         self.down = DownReason.REJOINING if ctx.me.slots else DownReason.UNCOVERED
 
     def update(self) -> None:
@@ -134,8 +142,9 @@ class Health:
             down = DownReason.EMPTY
         if down is DownReason.NOT and self._succession.holds():
             down = DownReason.REJOINING
-        if down is not self.down:
-            self.down = down
+        holds = self._may_hold(down)
+        if (down, holds) != (self.down, self.holds):
+            self.down, self.holds = down, holds
             ctx.routes_changed = True
         ok = down is DownReason.NOT
         if ok != ctx.ok:
@@ -152,6 +161,24 @@ class Health:
             self._was_away &= not ok
             level = LogLevel.NOTICE if ok else LogLevel.WARNING
             ctx.log(level, f"Cluster state changed: {'ok' if ok else 'fail'}")
+
+    def _may_hold(self, down: DownReason) -> bool:
+        ctx = self._ctx
+        if not ctx.me.owns_slots or self._confirmation.active:
+            return False
+        if down is not DownReason.MINORITY:
+            return self.holds and down is DownReason.REJOINING
+        if ctx.ok:
+            self._held_ms = 0
+        return (ctx.ok or self.holds) and self._held_ms < HOLD_MS
+
+    def _count_hold(self) -> None:
+        """Counts looks, so our stalls do not count. Nor does time without clients, who may be cut off too."""
+        ctx = self._ctx
+        is_old = ctx.now_ms >= ctx.served_ms + ctx.settings.node_timeout_ms
+        if is_old or ctx.host.has_waiting_clients() or ctx.host.has_pending_writes():
+            self._held_ms += REACH_OUT_AGAIN_MS
+            ctx.recheck_wanted |= self._held_ms >= HOLD_MS
 
     def _judge(self) -> DownReason:
         ctx = self._ctx
@@ -213,6 +240,8 @@ class Health:
         ctx = self._ctx
         if not ctx.me.owns_slots:
             return
+        if self.holds:
+            self._count_hold()
         in_minority = self._is_minority()
         if in_minority or ctx.now_ms >= self._majority_ms + self._patience_ms:
             ahead_ms = ctx.settings.node_timeout_ms // AHEAD_FRACTION

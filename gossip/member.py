@@ -16,6 +16,7 @@ All times are Unix milliseconds, 0 for "never" or "none".
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from gossip.messages import Dialect, Extensions, Header, MessageFlag, NodeFlag, NodeId, Position
 from gossip.slots import SlotSet
@@ -30,6 +31,13 @@ LINEAGE_MAX = (1 << 24) - 1
 def lineage_from(seed: int) -> int:
     """A lineage that fits the header; 0 for the run id 0 of Redis and Valkey."""
     return seed and seed % LINEAGE_MAX + 1
+
+
+class RequiredOffset(NamedTuple):
+    """A replica below `offset` is behind the primary's process `run` (`gossip.elections.lag`)."""
+
+    run: int
+    offset: int
 
 
 @dataclass(eq=False, repr=False, slots=True)
@@ -131,6 +139,8 @@ class Member:
     offset: int = 0
     offset_ms: int = 0
     position: Position = NOWHERE
+    required: RequiredOffset | None = None  # by this primary
+    warned_of: RequiredOffset | None = None  # what we have told this candidate that it lacks
     silent_pongs: int = 0
     failure_reports: dict[NodeId, int] = field(default_factory=dict, repr=False)
 
@@ -147,7 +157,8 @@ class Member:
 
     searches: bool = False  # whether it takes part in `gossip.bus.silence`
     acknowledged_ms: int = 0  # when its machine was last known to answer (`gossip.bus.silence`)
-    dark_ms: int = 0  # when we found its machine dark
+    is_silent: bool = False  # whether a search finds no sign of its machine
+    dark_ms: int = 0  # when that made us suspect it
 
     @property
     def unreachable(self) -> bool:
@@ -202,6 +213,10 @@ class Member:
         if self.no_failover:
             flags += 512
         return flags
+
+    def requires_more(self, offset: int) -> bool:
+        """Whether a replica at this offset is behind this primary."""
+        return self.required is not None and offset < self.required.offset
 
     def port_of(self, *, second: bool) -> int:
         """The first or second client port; falls back to the first if no second is known."""

@@ -245,6 +245,8 @@ NOTE_TOPICS = (NOTES, PROXY_NOTES, SCRIPT_NOTES, SUBSCRIBER_NOTES, DISK_NOTES, S
 """The module IDs of `Core.send_note`. Releases that do not know an ID ignore its notes."""
 SEARCH_REQUESTS = int.from_bytes(b"ShoalSil")
 """The module ID of a request to search for the node whose ID is the payload (`gossip.bus.silence`)."""
+REQUIRED_OFFSETS = int.from_bytes(b"ShoalLag")
+"""The module ID of a primary's ID, run ID and required offset, as three words (`gossip.elections.lag`)."""
 
 
 class Module(NamedTuple):

@@ -24,6 +24,7 @@ from gossip.durable.protocol import DurableProtocol
 from gossip.effects import LogLevel
 from gossip.elections.election import Candidate, Voter
 from gossip.elections.failover import ManualFailover, RoleChanges
+from gossip.elections.lag import ReplicaLag
 from gossip.elections.presence import LivenessCheck
 from gossip.elections.replica_migration import ReplicaMigration
 from gossip.elections.succession import Succession
@@ -69,13 +70,15 @@ class Parts:
         self.enrolment = Enrolment(ctx, self.outgoing)
         self._roles = RoleChanges(ctx, self.outgoing, self._manual, self.enrolment)
         presence = LivenessCheck(ctx)
-        self._voter = Voter(ctx, self.outgoing, presence, self.copies)
+        self.lag = ReplicaLag(ctx, self.outgoing)
+        self._voter = Voter(ctx, self.outgoing, presence, self.copies, self.lag)
         self.candidate = Candidate(
             ctx,
             outgoing=self.outgoing,
             epochs=self.epochs,
             roles=self._roles,
             presence=presence,
+            lag=self.lag,
             voter=self._voter,
         )
         self.succession = Succession(ctx, self.outgoing, self.candidate)
@@ -169,6 +172,7 @@ class Parts:
             gossip_section=GossipSection(ctx, self.detector, self.handshake),
             manual=self._manual,
             enrolment=self.enrolment,
+            lag=self.lag,
             voter=self._voter,
             candidate=self.candidate,
             confirmation=self._confirmation,
@@ -260,6 +264,8 @@ class Parts:
         gap_ms = now_ms - ctx.now_ms
         if gap_ms > 0:
             ctx.now_ms = now_ms
+        if PERIOD_MS < gap_ms <= settings.node_timeout_ms:  # no rest lasts longer than a heartbeat's period
+            self.detector.extend_waits(gap_ms - PERIOD_MS)
         if gap_ms <= (settings.machine_timeout_ms if self.silence.is_on else settings.node_timeout_ms):
             return False
         if gap_ms > settings.node_timeout_ms:
@@ -335,6 +341,7 @@ class Parts:
         In a large cluster, also does what would otherwise wake the node between two heartbeats.
         """
         self._heartbeats.proceed()
+        self.lag.look()
         self.silence.resume()
         if self._ctx.is_large:
             self._stay_awake()

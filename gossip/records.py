@@ -229,12 +229,6 @@ class SavedPosition(NamedTuple):
 class DurableHost(Protocol):
     """What the records' protocol needs to know beyond `gossip.settings.Host`."""
 
-    def data_offset(self) -> int:
-        """On a primary, the offset of its last change, or of the start of its history."""
-
-    def acknowledged(self) -> Mapping[str, int]:
-        """On a primary, each connected replica's last acknowledged offset; -1 until it has sent one."""
-
     def has_held_reads(self) -> bool:
         """On a primary, whether a read waits for unconfirmed data, or was refused for it a moment ago."""
 

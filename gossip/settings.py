@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Protocol
@@ -166,11 +167,20 @@ class Host(Protocol):
     def count_keys_in_slot(self, slot: int) -> int:
         """How many keys of the slot are here."""
 
+    def data_offset(self) -> int:
+        """On a primary, the offset of its last change, or of the start of its history."""
+
+    def acknowledged(self) -> Mapping[str, int]:
+        """On a primary, each connected replica's last acknowledged offset; -1 until it has sent one."""
+
     def replicas_in_step(self) -> int:
         """On a primary, how many replicas have reported the same data as ours."""
 
     def replicas_attached(self) -> int:
         """On a primary, how many replicas have asked for our stream. Used only after `Core.loaded_files`."""
+
+    def has_waiting_clients(self) -> bool:
+        """Whether any client is blocked, or its request is paused."""
 
     def has_pending_writes(self) -> bool:
         """On a primary, whether writes have yet to run, replies are held, or slots are changing hands."""

@@ -257,12 +257,17 @@ class FailureDetector:
         ctx.save_news(member)
         ctx.recheck()
 
-    def shift(self, gap_ms: int) -> None:
-        """Extend the members' timeouts by our own pause, which is no evidence against them."""
-        now_ms = self._ctx.now_ms
+    def extend_waits(self, stall_ms: int) -> None:
+        """Extend the members' timeouts by our own stall: their answers may be waiting in our sockets."""
         for member in self._ctx.state.others():
             if member.ping_sent_ms:
-                member.ping_sent_ms = min(member.ping_sent_ms + gap_ms, now_ms)
+                member.ping_sent_ms = min(member.ping_sent_ms + stall_ms, self._ctx.now_ms)
+
+    def shift(self, gap_ms: int) -> None:
+        """After a pause beyond the node timeout: nor does it count as the members' silence."""
+        now_ms = self._ctx.now_ms
+        self.extend_waits(gap_ms)
+        for member in self._ctx.state.others():
             if member.data_received_ms:
                 member.data_received_ms = min(member.data_received_ms + gap_ms, now_ms)
             member.refused_since_ms = member.refused_ms = 0

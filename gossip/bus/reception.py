@@ -25,12 +25,14 @@ from gossip.durable.protocol import DurableProtocol
 from gossip.effects import Deliver, DeliverNote, LogLevel
 from gossip.elections.election import Candidate, Voter
 from gossip.elections.failover import ManualFailover
+from gossip.elections.lag import ReplicaLag
 from gossip.fencing.confirmation import RejoinConfirmation
 from gossip.fencing.duplicate_ids import DuplicateIds, is_refusal
 from gossip.health import Health
 from gossip.member import Link, Member, lineage_from
 from gossip.messages import (
     NOTE_TOPICS,
+    REQUIRED_OFFSETS,
     SEARCH_REQUESTS,
     AuthAck,
     AuthRequest,
@@ -77,6 +79,7 @@ class Receiver:
     gossip_section: GossipSection
     manual: ManualFailover
     enrolment: Enrolment
+    lag: ReplicaLag
     voter: Voter
     candidate: Candidate
     confirmation: RejoinConfirmation
@@ -181,6 +184,7 @@ class Receiver:
             self.ctx.version += 1
         sender.offset = header.offset
         sender.offset_ms = self.ctx.now_ms
+        self.lag.observe(sender, header)
         if header.message_flags & MessageFlag.PAUSED:
             self.manual.observe(sender, header)
 
@@ -293,6 +297,8 @@ class Receiver:
                 self.ctx.local.append(DeliverNote(sender.node_id, payload, module_id))
             case Module(module_id=module_id, payload=payload) if module_id == SEARCH_REQUESTS:
                 self.silence.requested(self.ctx.state.members.get(payload.decode("latin-1")))
+            case Module(module_id=module_id, payload=payload) if module_id == REQUIRED_OFFSETS:
+                self.lag.told(payload)
             case VoterMessage() if sender is link.member:
                 self.voter_change.receive(link, sender, message)
             case RecordMessage() if sender is link.member and self.durable is not None:

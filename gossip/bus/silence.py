@@ -13,6 +13,13 @@ Any sign of life ends a search. Only partners watch each other, so an idle node'
 cluster. A search uses new connections, because TCP resends a lost segment too rarely to prove anything in a
 second. It goes on slowly after a suspicion, so that the link is replaced as soon as the machine is back.
 
+Load cannot block this evidence. The kernel sends no keepalive while data waits for a peer that does not read,
+but we only answer on a member's inbound link. Clients cannot fill the bus port's accept queue. And the
+kernel goes on while this process is busy, so a primary that may be replaced keeps its voters' links alive.
+
+The adapter may have other members watched, to which it sends requests. Such a search is *local*: it makes the
+member `is_silent` for this node alone, and brings no suspicion.
+
 A primary that is cut off stops before a successor can be elected. It stops a machine timeout after the cut at
 the latest. Its replica's last sign of life may be a keepalive period older than the cut, so the voters search
 for longer than that period. A primary that still reaches all its replicas serves on, because nobody then asks
@@ -41,6 +48,8 @@ PROBES_MAX = 6
 VOTERS_MS = KEEPALIVE_MS + PROBE_MS
 """How long a search goes on after the machine timeout."""
 SLOW_PROBE_MS = 400
+LOOK_MS = 250
+"""Members that are not partners are looked at in the same instants, so that many wake us no more often."""
 
 
 @dataclass(slots=True)
@@ -49,6 +58,7 @@ class _Search:
 
     began_ms: int
     silent_ms: int | None
+    is_local: bool = False
     probed_ms: int = 0
     asked_ms: int = 0
     probes: list[LinkId] = field(default_factory=list)
@@ -72,6 +82,7 @@ class Silence:
         self._links = links
         self._detector = detector
         self._searches: dict[Member, _Search] = {}
+        self._watched: dict[Member, None] = {}
         self._is_cut_off = False
         self._due_ms = 0
         self.reconfigure()
@@ -91,8 +102,14 @@ class Silence:
     def proceed(self) -> None:
         """Look at the partners, and advance the searches."""
         ctx = self._ctx
-        due = [self._watch(each) for each in self._partners() if each not in self._searches]
-        if self._is_cut_off or self._has_lost_replica(ctx.now_ms):
+        partners = self._partners()
+        due = [self._watch_partner(each) for each in partners]
+        due += self._watch_others()
+        is_exposed = self._is_cut_off or self._has_lost_replica(ctx.now_ms)
+        if is_exposed or (partners and ctx.me.is_primary and not ctx.is_large):
+            for voter in ctx.state.voters():
+                self._keep_alive([each for each in _open_links_of(voter) if each.inbound])
+        if is_exposed:
             due.append(self._keep_in_touch())
         for member, search in list(self._searches.items()):
             if self._is_over(member, search):
@@ -114,18 +131,50 @@ class Silence:
         partners = replicas if primary is me or not replicas else [primary]
         return [each for each in partners if each.searches and not (each.failed or each.no_address)]
 
-    def _watch(self, partner: Member) -> int:
-        """Begins a search if the partner's keepalive is overdue. Returns when to look again."""
+    def _watch_partner(self, partner: Member) -> int:
+        """Returns when to look again."""
+        if (search := self._searches.get(partner)) is not None:
+            search.is_local = False
+            return self._ctx.now_ms + OVERDUE_MS
+        if self._keep_alive(_open_links_of(partner)):  # both: a firewall may block one, and mislead one side
+            partner.acknowledged_ms = self._ctx.now_ms  # they may have been idle
+        return self._search_if_overdue(partner, is_local=False)
+
+    def watch(self, member: Member) -> None:
+        """Keep `is_silent` of this member current from now on."""
+        self._watched[member] = None
+        self._ctx.timers.by(TimedTask.SILENCE, self._ctx.now_ms)
+
+    def _watch_others(self) -> list[int]:
+        """Returns when to look again at each."""
+        ctx, due = self._ctx, []
+        for member in list(self._watched) if self.is_on else ():
+            if ctx.state.members.get(member.node_id) is not member:
+                del self._watched[member]
+            elif not (member.unreachable or member.no_address or member in self._searches):
+                due_ms = member.acknowledged_ms + OVERDUE_MS
+                if ctx.now_ms >= due_ms - LOOK_MS:
+                    self._keep_alive(_open_links_of(member)[-1:])
+                    due_ms = self._search_if_overdue(member, is_local=True)
+                due.append(due_ms + -due_ms % LOOK_MS)
+        return due
+
+    def _keep_alive(self, links: list[Link]) -> bool:
+        """Returns whether that is new for any of them."""
+        assert self._sockets is not None
+        new = [each for each in links if not each.is_kept_alive]
+        for link in new:
+            self._sockets.keep_alive(link.id)
+            link.is_kept_alive = True
+        return bool(new)
+
+    def _search_if_overdue(self, member: Member, *, is_local: bool) -> int:
+        """Returns when to look again."""
         ctx = self._ctx
-        for link in _open_links_of(partner):  # both: a firewall may block one, and mislead one side
-            if not link.is_kept_alive:
-                assert self._sockets is not None
-                self._sockets.keep_alive(link.id)
-                link.is_kept_alive, partner.acknowledged_ms = True, ctx.now_ms  # it may have been idle
-        due_ms = self._alive_ms(partner) + OVERDUE_MS
+        due_ms = self._alive_ms(member) + OVERDUE_MS
         if ctx.now_ms < due_ms:
             return due_ms
-        self._searches[partner] = _Search(ctx.now_ms, OVERDUE_MS)
+        self._searches[member] = _Search(ctx.now_ms, OVERDUE_MS, is_local)
         return ctx.now_ms + PROBE_MS
 
     def _alive_ms(self, member: Member) -> int:
@@ -144,19 +193,19 @@ class Silence:
         if not self.is_on or member is None or member.myself or member.no_address:
             return
         search = self._searches.get(member) or _Search(ctx.now_ms, None)
-        if search.silent_ms is None:  # its last message may be the one by which it knows that it may serve
+        if search.silent_ms is None or search.is_local:
+            # Its last message may be the one by which it knows that it may serve.
             heard_ms = ctx.now_ms - member.data_received_ms
-            search.silent_ms, search.probed_ms = (
-                min(ctx.settings.machine_timeout_ms, KEEPALIVE_MS + heard_ms),
-                0,
-            )
+            search.silent_ms = min(ctx.settings.machine_timeout_ms, KEEPALIVE_MS + heard_ms)
+            search.probed_ms, search.is_local = 0, False
             self._searches[member] = search
             ctx.timers.by(TimedTask.SILENCE, ctx.now_ms)
 
     def _advance(self, member: Member, search: _Search) -> int:
         """Takes the next step if it is due. Returns when the one after that is."""
         ctx, timeout_ms = self._ctx, self._ctx.settings.machine_timeout_ms
-        is_decided = search.silent_ms is None or (member.is_dark and member.failed)
+        is_found = member.is_silent if search.is_local else member.is_dark and member.failed
+        is_decided = search.silent_ms is None or is_found
         slow_ms = max(SLOW_PROBE_MS, len(ctx.state.members) * RETRY_MS_PER_MEMBER)
         period_ms = slow_ms if is_decided else PROBE_MS
         if ctx.now_ms < search.probed_ms + period_ms:
@@ -170,11 +219,18 @@ class Silence:
                 voters = [each for each in ctx.state.voters() if each.searches and each is not member]
                 request = Module(None, SEARCH_REQUESTS, 0, member.node_id.encode())
                 self._outgoing.send_all(open_links(voters), request)
-            if search.silent_ms >= timeout_ms + VOTERS_MS and not member.is_dark:
-                member.dark_ms = ctx.now_ms
-                ctx.log(LogLevel.WARNING, f"The machine of node {member.label} does not answer.")
-                self._detector.suspect(member)
+            if search.silent_ms >= timeout_ms + VOTERS_MS:
+                self._conclude(member, search)
         return ctx.now_ms + period_ms
+
+    def _conclude(self, member: Member, search: _Search) -> None:
+        ctx = self._ctx
+        if not member.is_silent:
+            member.is_silent = ctx.routes_changed = True
+            ctx.log(LogLevel.WARNING, f"The machine of node {member.label} does not answer.")
+        if not (search.is_local or member.is_dark):
+            member.dark_ms = ctx.now_ms
+            self._detector.suspect(member)
 
     def _probe(self, member: Member, search: _Search, most: int) -> None:
         ctx = self._ctx
@@ -206,9 +262,10 @@ class Silence:
         ctx = self._ctx
         del self._searches[member]
         ctx.network += map(CloseLink, search.probes)
-        if (member.dark_ms or search.silent_ms is None) and member.ping_sent_ms and member.link is not None:
+        if (member.is_silent or search.silent_ms is None) and member.ping_sent_ms and member.link is not None:
             self._links.close(member.link)  # by now, TCP may wait for many seconds before it resends
-        member.dark_ms = 0
+        ctx.routes_changed |= member.is_silent
+        member.is_silent, member.dark_ms = False, 0
         ctx.recheck_wanted |= self._is_cut_off
 
     # a primary's side
@@ -220,16 +277,20 @@ class Silence:
             return False
         if any(each.failed and each.searches and same_shard(each, me) for each in self._ctx.state.others()):
             return True
-        return any(each.primary is me and self._alive_ms(each) <= since_ms for each in self._searches)
+        sought = [each for each, search in self._searches.items() if not search.is_local]
+        return any(each.primary is me and self._alive_ms(each) <= since_ms for each in sought)
 
     def is_cut_off(self) -> bool:
         """Whether we have lost a replica, and the machines of enough voters to elect it are silent."""
         ctx = self._ctx
         limit_ms = ctx.now_ms - ctx.settings.machine_timeout_ms
-        is_exposed = self._is_cut_off or self._has_lost_replica(limit_ms)
+        was_cut_off = self._is_cut_off
+        is_exposed = was_cut_off or self._has_lost_replica(limit_ms)
         self._is_cut_off = is_exposed and ctx.state.is_majority(
             [each.node_id for each in self._silent_voters(limit_ms)]
         )
+        if self._is_cut_off and not was_cut_off:  # in a large cluster, nobody may have asked them yet
+            ctx.timers.by(TimedTask.SILENCE, ctx.now_ms)
         return self._is_cut_off
 
     def _silent_voters(self, since_ms: int) -> list[Member]:
@@ -262,4 +323,5 @@ class Silence:
 
 
 def _open_links_of(member: Member) -> list[Link]:
+    """The inbound one is last."""
     return [each for each in (member.link, member.inbound_link) if each is not None and each.is_open]

@@ -135,7 +135,7 @@ class Leader:
         ctx, peers = self._ctx, self._shard.peers()
         passed_ms, self._looked_ms = min(ctx.now_ms - self._looked_ms, 2 * LOOK_MS), ctx.now_ms
         passed_ms = 0 if self._host.is_stalled() else passed_ms
-        self._linked, offset = self._host.acknowledged(), self._host.data_offset()
+        self._linked, offset = self._ctx.host.acknowledged(), self._ctx.host.data_offset()
         nodes = sorted({each.node_id for each in peers} | (record.in_sync - {ctx.me.node_id}))
         self._replicas = {node: self._replicas.get(node) or _Progress(offset) for node in nodes}
         for node, progress in self._replicas.items():
@@ -214,7 +214,7 @@ class Leader:
         elif progress.join is None or progress.join[0] != copy_id:
             is_needed = sum(map(self._is_sound, record.in_sync)) < record.minimum
             if is_needed or now_ms >= progress.dropped_ms + progress.rejoin_pause_ms:
-                progress.join, self._changed_ms = (copy_id, self._host.data_offset()), now_ms
+                progress.join, self._changed_ms = (copy_id, self._ctx.host.data_offset()), now_ms
 
     def _copy_id(self, node: NodeId) -> int:
         member, report = self._ctx.state.members.get(node), self._shard.reports.get(node)
@@ -247,7 +247,7 @@ class Leader:
         self._was_connected |= sum(node in self._linked for node in self._replicas) + 1 >= record.minimum
         if not record.is_active:
             return ""
-        if self._health.down is DownReason.MINORITY:
+        if self._health.down is DownReason.MINORITY and not self._health.holds:
             return "this node cannot reach a majority of the voters"
         patience_ms = max(
             ctx.settings.node_timeout_ms - LATE_MS, LATE_MS
@@ -281,7 +281,7 @@ class Leader:
         minimum = minimum or record.minimum
         wanted = self.moves.wanted(record)._replace(history=ctx.host.history(), minimum=minimum)
         if not record.history:
-            wanted = wanted._replace(start_offset=self._host.data_offset())
+            wanted = wanted._replace(start_offset=self._ctx.host.data_offset())
         copies = {**dict(record.copies), ctx.me.node_id: self._shard.copy_id}
         for node, progress in self._replicas.items():
             if progress.join and self._has_joined(record, node, progress.join):
@@ -299,7 +299,7 @@ class Leader:
             copies = sound
         # A floor would keep the replicas from taking over, which they may if they can write without us.
         elif self._host.has_held_reads() and self._count_silent(1) < minimum:
-            wanted = wanted._replace(floor=DataPosition(record.epoch, self._host.data_offset()))
+            wanted = wanted._replace(floor=DataPosition(record.epoch, self._ctx.host.data_offset()))
         return wanted.with_copies(copies)
 
     def _must_retire(self, record: ShardRecord) -> bool:

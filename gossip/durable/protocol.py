@@ -53,7 +53,6 @@ class DurableProtocol:
     ) -> None:
         self._ctx = ctx
         self._outgoing = outgoing
-        self._host = host
         self._epochs = epochs
         self._claims = claims
         self._handover = handover
@@ -273,7 +272,7 @@ class DurableProtocol:
         ctx.state.current_epoch = max(ctx.state.greatest_epoch(), found.epoch)
         epoch, minimum = self._epochs.next_for_election(), ctx.settings.minimum_copies
         return ShardRecord(
-            found.shard, 0, epoch, ctx.me.node_id, ctx.host.history(), self._host.data_offset(), minimum
+            found.shard, 0, epoch, ctx.me.node_id, ctx.host.history(), self._ctx.host.data_offset(), minimum
         )
 
     def _reserved(self, _record: ShardRecord, leases_end_ms: int) -> None:

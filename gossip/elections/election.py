@@ -8,7 +8,7 @@ claim to any slot is older than the owner's config epoch and, where writes are c
 fewer siblings than the voter does (`gossip.unrecorded.enrolment`). The vote is on disk before it is sent.
 While the primary still answers the voter, the vote is postponed; it is given once the primary stops
 answering, if still needed (the request may arrive before the voter notices that its link to the dead primary
-is closed).
+is closed). It is also postponed for a replica that is behind (`gossip.elections.lag`).
 
 A request counts only in its own stage of the voter set; in a new stage the candidate starts over. A candidate
 that is a named voter asks itself too, by the same rules. Its own vote does not keep it from voting for a
@@ -80,6 +80,7 @@ from gossip.bus.sender import Sender, open_links
 from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.elections.failover import RoleChanges
+from gossip.elections.lag import ReplicaLag
 from gossip.elections.presence import LivenessCheck
 from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.member import Member
@@ -126,8 +127,11 @@ def _is_manual(request: Header) -> bool:
 
 
 class Voter:
-    def __init__(self, ctx: Context, outgoing: Sender, presence: LivenessCheck, copies: DuplicateIds) -> None:
+    def __init__(
+        self, ctx: Context, outgoing: Sender, presence: LivenessCheck, copies: DuplicateIds, lag: ReplicaLag
+    ) -> None:
         self._ctx = ctx
+        self._lag = lag
         self._copies = copies
         self.own_votes: set[int] = set()  # the epochs in which we voted for ourselves
         self._outgoing = outgoing
@@ -141,15 +145,21 @@ class Voter:
         ctx = self._ctx
         if not ctx.me.votes:
             return
+        primary = candidate.primary
+        if not header.run and primary and primary.failed and primary.requires_more(header.offset):
+            # Valkey 9.1 sets the flag for its best replica too, so it does not show a manual failover.
+            header = header._replace(message_flags=header.message_flags & ~MessageFlag.FORCE_ACK)
         refusal = self._refusal(candidate, header)
+        if not (refusal or _is_manual(header)) and self._lag.warn(candidate, header) and header.doubts:
+            refusal = "it is behind"  # it asks again if its primary's new process has even less
         if refusal:
             ctx.log(LogLevel.WARNING, f"Failover auth denied to {candidate.label}: {refusal}")
             if record := self._record_of(candidate):
                 ctx.decisions["vote refused for a record"] += 1
                 news = RecordMessage(self._outgoing.header(), RecordStep.INQUIRE, record.shard, is_reply=True)
                 self._outgoing.send(candidate.link, news._replace(record=record))
-        elif self._is_needless(candidate, header):
-            ctx.log(LogLevel.NOTICE, f"Failover auth for {candidate.label} postponed: its master responds")
+        elif why := self._why_wait(candidate, header):
+            ctx.log(LogLevel.NOTICE, f"Failover auth for {candidate.label} postponed: {why}")
             self._postponed = candidate, header
             ctx.timers.by(TimedTask.VOTE, ctx.now_ms + LOOK_PERIOD_MS)
         else:
@@ -162,17 +172,21 @@ class Voter:
         candidate, header = self._postponed
         if not self._ctx.me.votes or self._refusal(candidate, header):
             self._postponed = None
-        elif self._is_needless(candidate, header):
+        elif self._why_wait(candidate, header):
             self._ctx.timers.by(TimedTask.VOTE, self._ctx.now_ms + LOOK_PERIOD_MS)
         else:
             self._vote(candidate, header)
 
-    def _is_needless(self, candidate: Member, header: Header) -> bool:
-        """Whether the primary to be replaced still answers, and the failover is not a manual one."""
-        assert candidate.primary is not None
-        if _is_manual(header) or (header.doubts and candidate.primary.unproven):
-            return False
-        return candidate.primary.myself or self._presence.answers(candidate.primary)
+    def _why_wait(self, candidate: Member, header: Header) -> str:
+        """Why the vote is postponed, "" if it is not."""
+        primary = candidate.primary
+        assert primary is not None
+        if _is_manual(header) or (header.doubts and primary.unproven):
+            return ""
+        if primary.myself or self._presence.answers(primary):
+            return "its master responds"
+        is_behind = primary.requires_more(max(header.offset, candidate.offset))
+        return "it is behind" if is_behind and self._ctx.now_ms < self._lag.wait_ends_ms(primary) else ""
 
     def _vote(self, candidate: Member, request: Header) -> None:
         ctx = self._ctx
@@ -273,8 +287,10 @@ class Candidate:
         epochs: Epochs,
         roles: RoleChanges,
         presence: LivenessCheck,
+        lag: ReplicaLag,
         voter: Voter,
     ) -> None:
+        self._lag = lag
         self._voter = voter
         self._ctx = ctx
         self._presence = presence
@@ -370,9 +386,16 @@ class Candidate:
             self._stand_down()
             self._await_silence(primary)
             return
+        if not (manual or asked or ctx.me.contests) and self._awaits_return(primary):
+            self._hindered("This replica is behind, so it waits for its master until the node timeout.")
+            ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
+            return
         if attempt is None:
             attempt = self._attempt = self._begin(primary, manual=manual)
         self._advance(attempt, manual=manual)
+
+    def _awaits_return(self, primary: Member) -> bool:
+        return self._lag.is_behind and self._ctx.now_ms < self._lag.wait_ends_ms(primary)
 
     def _stand_down(self) -> None:
         """Give up an attempt that cannot go on, if other nodes are waiting for it."""
@@ -398,7 +421,9 @@ class Candidate:
         ctx = self._ctx
         if ctx.is_recorded or ctx.settings.replica_no_failover or ctx.host.stream() is StreamState.STUCK:
             return False
-        return may_contest(ctx) if ctx.settings.confirming_replicas else self._data_is_fresh(manual=False)
+        if ctx.settings.confirming_replicas:
+            return may_contest(ctx)
+        return self._data_is_fresh(manual=False) and not self._lag.is_behind
 
     def _unfit(self, *, manual: bool) -> str:
         """Why our data is unfit to replace the primary's; "" if it is fit."""

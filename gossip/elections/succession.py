@@ -2,8 +2,9 @@
 
 A process that starts with a primary's nodes.conf may have older data than the replicas: it may be a copy
 whose original has just died (`gossip.fencing.duplicate_ids`), or its files may be old. Nobody can tell. A
-copy looks like a node that has moved, and an append-only file records no replication offset. But a replica
-that is fit for election is always a safe choice, as after any other death of its primary.
+copy looks like a node that has moved, and an append-only file may record no replication offset. But a
+replica that is fit for election, and not behind (`gossip.elections.lag`), is as safe a choice as after any
+other death of its primary.
 
 The primary's side. A process that starts in a shard with slots is *unproven*, and says so in its headers.
 That ends when it is elected, receives a primary's stream, or may have acknowledged a write: as many replicas

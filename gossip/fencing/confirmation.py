@@ -21,9 +21,9 @@ News of a finished election, or of moved slots, may still be on its way. So a co
 longer (`gossip.health`), and for the rejoin delay if a peer's current epoch is greater than ours was before
 the gap. These waits end once the *roll call* is complete: every member has answered, and our replicas still
 follow us. Whoever had our slots would have claimed them in its answer. A primary that had only lost the
-majority, and finds the epoch unchanged, does not wait for unreachable members. No roll call is complete while
-a migration's target may yet claim slots, or with Redis and Valkey, whose voters confirm us and may elect a
-successor all the same.
+majority, and finds the epoch unchanged, needs only a majority of the voters. No roll call is complete while a
+migration's target may yet claim slots. Redis and Valkey never count as present, because their voters confirm
+us and may elect a successor all the same.
 
 The gap is no evidence against other nodes either: their pending timeouts are extended
 (`FailureDetector.shift`).
@@ -154,7 +154,8 @@ class RejoinConfirmation:
     def _is_anyone_awaited(self) -> bool:
         if self._epoch_served != self._ctx.state.current_epoch:
             return bool(self._absent)
-        return not all(each.unreachable for each in self._absent)
+        present = self._confirmed - {each.node_id for each in self._absent}
+        return not self._ctx.state.is_majority_with_us(present)
 
     def _ask_again(self) -> None:
         ctx = self._ctx

@@ -170,6 +170,7 @@ class Life:
         )
         self.host.count_replicas = self._replicas_in_step
         self.host.count_attached = self._replicas_attached
+        self.host.replica_offsets = self._replica_offsets
         if self._origin is not None:
             self.core.loaded_files(self.now_ms)
         if self.host.keys:
@@ -383,15 +384,20 @@ class Life:
             self.core.contest_primary(self.now_ms)
             self.carry_out()
 
-    def _fed(self) -> list[SimHost]:
-        lives = [self.cluster.life_of(replica.node_id) for replica in self.core.state.me.replicas]
-        return [life.host for life in lives if life is not None and life.replication_source() is self.host]
+    def _fed(self) -> dict[NodeId, SimHost]:
+        lives = {each.node_id: self.cluster.life_of(each.node_id) for each in self.core.state.me.replicas}
+        return {
+            name: life.host for name, life in lives.items() if life and life.replication_source() is self.host
+        }
+
+    def _replica_offsets(self) -> dict[NodeId, int]:
+        return {name: host.offset() for name, host in self._fed().items()}
 
     def _replicas_attached(self) -> int:
         return len(self._fed())
 
     def _replicas_in_step(self) -> int:
-        return sum(host.history() == self.host.history() for host in self._fed())
+        return sum(host.history() == self.host.history() for host in self._fed().values())
 
     def _source(self) -> Life | None:
         """The process that we follow, if it is reachable."""

@@ -44,6 +44,7 @@ class SimHost:
     keys: Mapping[int, frozenset[int]] = field(default_factory=dict)
     count_replicas: Callable[[], int] = lambda: 0
     count_attached: Callable[[], int] = lambda: 0
+    replica_offsets: Callable[[], Mapping[str, int]] = dict
 
     def __post_init__(self) -> None:
         self.produced_ms = self.agenda.now_ms
@@ -87,8 +88,17 @@ class SimHost:
     def count_keys_in_slot(self, slot: int) -> int:
         return len(self.keys_of(slot))
 
+    def has_waiting_clients(self) -> bool:
+        return True
+
     def has_pending_writes(self) -> bool:
         return False
+
+    def data_offset(self) -> int:
+        return self.offset()
+
+    def acknowledged(self) -> Mapping[str, int]:
+        return self.replica_offsets()
 
     def replicas_attached(self) -> int:
         return self.count_attached()

@@ -44,6 +44,7 @@ class FakeHost:
     history_name: int = 1
     link: StreamState | None = None  # overrides `is_fed`
     is_fed: Callable[[], bool] = lambda: False
+    changed: int = 0  # the offset of a primary's last change, which no replica acknowledges
 
     def offset(self) -> int:
         return self.processed
@@ -72,8 +73,17 @@ class FakeHost:
     def history(self) -> int:
         return self.history_name
 
+    def has_waiting_clients(self) -> bool:
+        return True
+
     def has_pending_writes(self) -> bool:
         return False
+
+    def data_offset(self) -> int:
+        return self.changed
+
+    def acknowledged(self) -> dict[str, int]:
+        return {}
 
     def replicas_attached(self) -> int:
         return self.in_step

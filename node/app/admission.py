@@ -24,6 +24,7 @@ from node.app.process import reserve_size
 from node.base.folder import AnyPath, PathIn
 from node.client.client import Client
 from node.client.lines import client_line, not_at_rest
+from node.client.pacing import BEHIND
 from node.config import table as directives
 from node.config.limits import argument_limit, replica_output_limit
 from node.config.special_kinds import BufferLimit
@@ -314,6 +315,10 @@ class Server:
             text = error.removeprefix(b"ERR ").decode("utf-8", "backslashreplace")
             self._log.verbose(f"{text} from client: {self._line(client)}")
 
+    def replica_answered(self, client: Client, reply: bytes) -> None:
+        shown = reply[1:].splitlines()[0].decode("latin-1") if reply.startswith(b"-") else "a reply"
+        self._log.warning(f"Closing a replica, since its request got {shown!r}: {self._line(client)}")
+
     def abort_http(self, client: Client) -> None:
         """Closes a connection that speaks HTTP, and logs that at most once a minute."""
         now_s = time.monotonic()
@@ -351,7 +356,7 @@ class Server:
         if not timeout_ms:
             return
         for client in self._clients:
-            waits = client.blocked is not None or client.is_subscribed or client.is_awaiting
+            waits = client.blocked not in (None, BEHIND) or client.is_subscribed or client.is_awaiting
             spared = (
                 waits or client.is_replica or client.from_primary or client.moves_slots or client.origin_id
             )

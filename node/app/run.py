@@ -56,7 +56,8 @@ async def load_data(services: Services) -> None:
         written_s = services.aof.directory.written_s()
         replay = await load_aof(services)
     if replay is not None:
-        point = replay.exit_position
+        point = replay.end_position
+        services.aof.writer.is_history_due = point is not None
     else:
         loader = await services.reload.at_start(services.loading)
         replication.has_lost_files = loader is None and _has_served(services)
@@ -81,7 +82,9 @@ async def load_data(services: Services) -> None:
     now_ms = services.clock.update_steady()
     loaded = DataPosition(*(point or (NO_HISTORY, 0)), now_ms - age_ms, is_dated=bool(current_ms))
     if _has_served(services):
-        replication.origin = Origin(loaded, loader is not None, now_ms)
+        replication.origin = Origin(
+            loaded, loader is not None, now_ms, bool(replay and not replay.has_exited)
+        )
     if services.cluster is not None:
         _tell_cluster(services, services.cluster, loaded)
     elif is_replica:
@@ -289,4 +292,6 @@ class NodeRunner:
             return []
         from node.cluster.settings import bus_port
 
-        return tcp_listeners(config[directives.BIND], bus_port(config), config[directives.TCP_BACKLOG])
+        # All members may connect during a stall, and a full queue looks like a dark machine.
+        backlog = max(config[directives.TCP_BACKLOG], socket.SOMAXCONN)
+        return tcp_listeners(config[directives.BIND], bus_port(config), backlog)

@@ -468,6 +468,7 @@ class Services:
         self._disk_errors = DiskErrors(cluster, self.aof.writer)
         cluster.on_note[DISK_NOTES] = self._disk_errors.received
         self.cron.every_second += [self.acceptor.close_failed, self._disk_errors.every_second]
+        cluster.router.on_change.append(self.acceptor.note_change)
         replies = ClusterReplies(self.config, cluster, host, self._is_loading)
         self.settings = self._share_settings(cluster)
         self.cluster_access = ClusterAccess(
@@ -599,6 +600,7 @@ class Services:
             apply_removed=self.apply_changes,
         )
         self.lifecycle.before_last_save.append(self.replication.mark_exit)
+        self.cron.every_round.append(self.replication.mark_position)
         client_eviction = ClientEviction(self.context, self.long_replies)
         self.loop.budget_hooks.append(client_eviction.enforce)
         self.cron.every_round += [self.eviction.relieve, client_eviction.tick]

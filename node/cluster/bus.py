@@ -203,7 +203,7 @@ class Bus:
 
     def keep_alive(self, link: LinkId) -> None:
         if (found := self._links.get(link)) is not None:
-            keep_alive(_plain(found))
+            keep_alive(_plain(found), KEEPALIVE_MS // 1000)
 
     def is_stuck(self, link: LinkId) -> bool:
         """Whether TCP has resent the same segment in vain, and so waits ever longer."""
@@ -509,10 +509,10 @@ class Bus:
             self._warn(f"Error {what}: {failure}")
 
 
-def keep_alive(peer: socket.socket) -> None:
-    """Has a keepalive sent whenever the connection has been silent for KEEPALIVE_MS."""
-    peer.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_MS // 1000)
-    peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_MS // 1000)
+def keep_alive(peer: socket.socket, period_s: int) -> None:
+    """Has a keepalive sent whenever the connection has been silent for that long."""
+    peer.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, period_s)
+    peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, period_s)
     peer.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
 

@@ -58,6 +58,7 @@ class DataHost:
         self._may_change = may_change
         self._runs_script = runs_script
         self._clock = context.clock
+        self._clients = context.clients
         self._server_state = context.server_state
         self._databases = context.databases
         self._replication = replication
@@ -121,6 +122,9 @@ class DataHost:
 
     def replicas_attached(self) -> int:
         return self._replication.replicas_attached()
+
+    def has_waiting_clients(self) -> bool:
+        return bool(self._clients.blocked_count)
 
     def has_pending_writes(self) -> bool:
         confirmation = self._replication.primary.confirmation

@@ -152,7 +152,7 @@ class Router:
             return UNBOUND
         if command.flags & Flag.PUBSUB:
             return self._route_channel(client, slot, owner, asking)
-        if not self._core.ok:
+        if not (self._core.ok or self._will_be_paused(client, command)):
             if not self._config[directives.CLUSTER_ALLOW_READS_WHEN_DOWN]:
                 return DOWN
             if not command.flags & Flag.READONLY:
@@ -181,6 +181,11 @@ class Router:
             self.moved += [None] * (at + 1 - len(self.moved))
             self.moved[at] = reply
         return reply
+
+    def _will_be_paused(self, client: Client, command: Command) -> bool:
+        """NOREPLICAS would come before the pause, and clients retry only CLUSTERDOWN."""
+        is_refused = StateFlag.FEW_REPLICAS in self._server_state and not command.flags & Flag.READONLY
+        return self._core.holds_requests and not (client.in_unit or is_refused)
 
     def _count_unexpired(self, client: Client, command: Command, keys: list[bytes]) -> int:
         """Counting deletes expired keys, and a transaction needs them as of its reservation."""
@@ -222,7 +227,7 @@ class Router:
         Clients stay blocked on a migrating slot until it has another owner. `reads`: the client only reads.
         """
         state = self._core.state
-        if not self._core.ok:
+        if not (self._core.ok or self._core.holds_requests):
             return DOWN
         owner = state.owner(slot)
         if owner is None:

@@ -588,6 +588,11 @@ class Cluster:
         self.router.rebuild()
         self.one_shard.follow()
         core, replication = self.core, self._replication
+        if not core.holds_requests:
+            self._clients.unpause(_OUT_OF_TOUCH)
+        elif _OUT_OF_TOUCH not in self._clients.pauses():
+            reads = not self._config[directives.CLUSTER_ALLOW_READS_WHEN_DOWN]
+            self._clients.pause(_OUT_OF_TOUCH, INT64_MAX, all_commands=False, reads=reads)
         replication.primary.confirmation.lead(core.leads)
         replication.follower.hold(held=not self._durability.may_follow)
         replication.withhold(withheld=not core.copies.may_feed)
@@ -694,7 +699,7 @@ class Cluster:
 
 
 _FOLLOW_NOBODY = FollowPrimary("", "", 0, None)  # until the core knows our primary's address
-_PROMOTION = "promotion"  # the reason of a pause
+_PROMOTION, _OUT_OF_TOUCH = "promotion", "out_of_touch"  # reasons of pauses
 _UNSETTLING = (FollowPrimary, BecomePrimary, StartHistory, SlotsLost, FlushAll)
 _OF_FILES = (directives.APPENDONLY, directives.APPENDFSYNC, directives.NO_APPENDFSYNC_ON_REWRITE)
 

@@ -87,7 +87,7 @@ def info(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"CLUSTER|NODES", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.SESSION, traits=Trait.QUIET,
 )  # fmt: skip
 def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Returns a line for each known node: address, role, epoch and slots."""
@@ -96,7 +96,7 @@ def nodes(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|MYID", arity=2, group="cluster", since="3.0.0", flags=ANY_TIME, complexity="O(1)",
-    needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
+    needs=ClusterAccess, route=Route.SESSION, traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def myid(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
     """Returns this node's ID."""
@@ -126,7 +126,7 @@ def slots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 @command(
     b"CLUSTER|SHARDS", arity=2, group="cluster", since="7.0.0", flags=ANY_TIME,
     complexity="O(N), N: nodes",
-    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    tips=["nondeterministic_output"], needs=ClusterAccess, route=Route.SESSION,
     traits=Trait.QUIET | Trait.RUNS_IN_WORKER,
 )  # fmt: skip
 def shards(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:

@@ -33,7 +33,7 @@ _NO_SUCH_ADDRESS = frozenset(
 )
 _OUT_OF_DESCRIPTORS = frozenset((errno.EMFILE, errno.ENFILE))
 _WARNING_PERIOD_S = 1.0
-_KEEPIDLE_MAX_S = 32767  # the maximum on Linux
+KEEPIDLE_MAX_S = 32767  # the maximum on Linux
 
 
 Accepted = Callable[[int, bytes, bytes], object]
@@ -230,7 +230,7 @@ def set_tcp_options(listener: socket.socket, keepalive_s: int) -> None:
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, bool(keepalive_s))
     if keepalive_s:
-        idle_s = min(keepalive_s, _KEEPIDLE_MAX_S)
+        idle_s = min(keepalive_s, KEEPIDLE_MAX_S)
         listener.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, idle_s)
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, max(1, idle_s // 3))
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)

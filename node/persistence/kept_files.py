@@ -1,44 +1,48 @@
-"""The copy that a replica keeps of its data before a doubtful full sync (`node.replication.data_loss`).
+"""The copies that a node keeps of its data before a doubtful full sync (`node.replication.data_loss`).
 
-It is `kept-` plus the name of the snapshot or of the AOF's directory. There is only one: the next replaces
-it. Hard links suffice, because a full sync writes new files.
+A copy is named by a prefix, and the name of the snapshot or of the AOF's directory. It stays until the
+operator deletes it, except that the last prefix is used again when all are taken. Hard links suffice, because
+a full sync writes new files. A further copy must leave room on the disk for those, or it is not made.
 """
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 from contextlib import suppress
 
 from node.config import table as directives
 from node.context import NodeContext
+from node.formats.kept_names import KEPT_PREFIXES
 from node.persistence import files
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.service import Aof
 from node.persistence.snapshot import Snapshots
 
-PREFIX = "kept-"
-
 
 class KeptFiles:
-    """Makes the copy, and knows whether there is one."""
+    """Makes the copies, and knows which there are."""
 
     def __init__(self, context: NodeContext, *, snapshots: Snapshots, aof: Aof) -> None:
         self._config = context.config
         self._log = context.log
         self._snapshots = snapshots
         self._aof = aof
-        self._path = next(filter(os.path.exists, self._paths()), None)
+        self._kept = self._find()
 
-    def _paths(self) -> tuple[str, str]:
+    def _find(self) -> list[str]:
+        return [path for prefix in KEPT_PREFIXES for path in self._paths(prefix) if os.path.exists(path)]
+
+    def _paths(self, prefix: str) -> tuple[str, str]:
         """Of a kept snapshot, and of a kept AOF."""
         config = self._config
         snapshot, aof = config[directives.DBFILENAME], config[directives.APPENDDIRNAME]
-        return config.resolve(PREFIX + snapshot), config.resolve(PREFIX + aof)
+        return config.resolve(prefix + snapshot), config.resolve(prefix + aof)
 
-    def path(self) -> str | None:
-        """Where the copy is, unless the operator has deleted it."""
-        return self._path if self._path and os.path.exists(self._path) else None
+    def shown(self) -> str | None:
+        """The paths of the copies that the operator has not deleted, for INFO."""
+        return ",".join(filter(os.path.exists, self._kept)) or None if self._kept else None
 
     def keep(self, *, is_saved: bool) -> None:
         """Keeps the data, if the node has persistence. A failure is only logged: the shard needs its replica.
@@ -46,21 +50,26 @@ class KeptFiles:
         `is_saved`: the data has not changed since it was loaded. Otherwise, without an AOF, this blocks the
         server as SAVE does.
         """
-        snapshot, aof = self._paths()
+        if not (self._aof.is_on or self._config[directives.SAVE]):
+            return
+        earlier = self._find()
+        free = (paths for paths in map(self._paths, KEPT_PREFIXES) if not set(paths) & set(earlier))
+        snapshot, aof = next(free, self._paths(KEPT_PREFIXES[-1]))
+        kept, other = (aof, snapshot) if self._aof.holds_all else (snapshot, aof)
         try:
+            if earlier and shutil.disk_usage(earlier[-1]).free < 2 * _size_bytes(earlier[-1]):
+                raise OSError(errno.ENOSPC, "the earlier copies leave too little disk space")
             if self._aof.holds_all:
-                self._link_aof(aof)
-                self._path, earlier = aof, snapshot
-            elif self._aof.is_on or self._config[directives.SAVE]:
-                self._keep_snapshot(snapshot, is_saved=is_saved)
-                self._path, earlier = snapshot, aof
+                self._link_aof(kept)
             else:
-                return
+                self._keep_snapshot(kept, is_saved=is_saved)
         except (OSError, AofError) as failed:
             self._log.warning(f"The master may lack data that cannot be kept here: {files.reason_of(failed)}")
             return
-        _remove(earlier)
-        self._log.warning(f"The master may lack data that is here, so that is kept as {self._path}")
+        _remove(other)
+        self._kept = self._find()
+        replacing = ", in place of the previous copy" if kept in earlier or other in earlier else ""
+        self._log.warning(f"The master may lack data that is here, so that is kept as {kept}{replacing}")
 
     def _link_aof(self, kept: str) -> None:
         self._aof.writer.write_out()
@@ -80,6 +89,12 @@ class KeptFiles:
             files.write(temporary, self._snapshots.at_once(content), incremental_fsync=True)
         files.publish(temporary, kept)
         _remove(temporary)  # a rename leaves it if both names have one file
+
+
+def _size_bytes(path: str) -> int:
+    if not os.path.isdir(path):
+        return os.path.getsize(path)
+    return sum(os.path.getsize(os.path.join(path, name)) for name in os.listdir(path))
 
 
 def _remove(path: str) -> None:

@@ -79,6 +79,7 @@ class WriteConfirmation(ReplyQueue):
         self._makes_stream = makes_stream
         self._recheck = recheck
         self._spared_ms: int | None = None  # of replies that timed out, but were given a short extension
+        self._spared_read_ms: int | None = None
         self._not_before_ms = 0
         self._missed_offset = 0  # the last offset that was not acknowledged in time
         self.unconfirmed = 0  # writes whose clients were told that they may be lost
@@ -139,7 +140,13 @@ class WriteConfirmation(ReplyQueue):
             self.read_timer = self._timers.at(self.oldest_read_ms + self._timeout_ms, self._time_out_reads)
 
     def _time_out_reads(self) -> None:
-        self.read_timer, now_ms = None, self._clock.steady_ms
+        assert self.read_timer is not None
+        oldest_ms, now_ms = self.oldest_read_ms, self._clock.steady_ms
+        due_ms, self.read_timer = self.read_timer.at_ms, None
+        if now_ms - due_ms > LATE_MS and oldest_ms not in (None, self._spared_read_ms):
+            self._spared_read_ms = oldest_ms
+            self.read_timer = self._timers.at(now_ms + self._extension_ms, self._time_out_reads)
+            return
         late = self.take_reads(now_ms - self._timeout_ms)
         if any(replies.offset > self.guard.visible_offset for replies in late):
             self._refused_read_ms = now_ms
@@ -170,6 +177,10 @@ class WriteConfirmation(ReplyQueue):
     def _timeout_ms(self) -> int:
         return self._config[directives.MIN_REPLICAS_ACKNOWLEDGE_TIMEOUT]
 
+    @property
+    def _extension_ms(self) -> int:
+        return min(max(self._timeout_ms // 4, LATE_MS), EXTENSION_MS_MAX)
+
     def watch_time(self) -> None:
         """Sets the timer for the oldest held reply.
 
@@ -194,8 +205,7 @@ class WriteConfirmation(ReplyQueue):
             self.watch_time()
             return
         if now_ms - due_ms > LATE_MS and oldest_ms not in (None, self._spared_ms):
-            extension_ms = min(max(self._timeout_ms // 4, LATE_MS), EXTENSION_MS_MAX)
-            self._spared_ms, self._not_before_ms = oldest_ms, now_ms + extension_ms
+            self._spared_ms, self._not_before_ms = oldest_ms, now_ms + self._extension_ms
             self.watch_time()
             return
         self._spared_ms = None

@@ -6,10 +6,9 @@ the replica keeps up to date. Without persistence, a leftover snapshot may be of
 replica-refuse-empty-primary controls all of this: yes, no, or auto, which means yes in a cluster.
 
 The newer data wins. Before PSYNC the replica states its position (REPLCONF data-position), and the primary
-compares that with what it has loaded (`Origin`):
+compares that with what it has loaded, or had when it was promoted (`Origin`):
 
-    FOLLOW     the primary's data contains the replica's. So does that of an elected primary, unless it
-               has won with data from its files: then those are its origin
+    FOLLOW     the primary's data contains the replica's
     TAKEOVER   the replica is ahead, and the primary is a cluster node that has not served yet
                (`gossip.fencing.data_loss`). The replica stands for election (`gossip.elections.succession`)
     KEEP       neither is so, or the replica may not stand. It keeps its files before a full sync
@@ -19,8 +18,10 @@ Offsets decide within one history. Every restart and failover begins another, an
 a greater offset and was current at a later time. Snapshots record that time, since a new file may have old
 data.
 
-An AOF has a position only after a clean exit. After a crash it may have writes that no replica has, so it is
-not known to be older.
+A replaced primary defends its data in the same way. Its position is its last change, so PINGs do not count.
+
+An AOF has a position even after a crash (`node.persistence.aof.positions`). But unless it ends with a clean
+exit, no replica takes over from it: an operator may have cut it to undo a mistake.
 
 A replica never copies a nearly empty primary, even one that has served or is another server. It keeps its own
 data if
@@ -48,6 +49,7 @@ from node.dataset.database import Database
 from node.persistence.snapshot import StreamPosition
 
 NO_HISTORY = b"?"
+_FILE_TIME_MS = 2_000  # how inexact a file's time may be
 _FEWER_BY = 100
 
 
@@ -82,21 +84,25 @@ class DataPosition(NamedTuple):
 
 
 class Origin(NamedTuple):
-    """What a primary has loaded before its term began at `started_ms`: a snapshot, an AOF or nothing."""
+    """A primary's data when its term began at `started_ms`: a snapshot, an AOF, a replica's, or none."""
 
     loaded: DataPosition
     is_snapshot: bool
     started_ms: int
+    may_be_cut: bool = False
 
     def advise(self, replica: DataPosition, replid: bytes) -> Advice:
         """`replid` names the primary's present history."""
         loaded = self.loaded
         if replica.replid == NO_HISTORY:
-            return Advice.FOLLOW if replica.at_ms > self.started_ms else Advice.KEEP
+            is_older = loaded.is_dated and replica.at_ms < loaded.at_ms - _FILE_TIME_MS
+            return Advice.FOLLOW if is_older or replica.at_ms > self.started_ms else Advice.KEEP
         if replica.replid == replid:
             return Advice.FOLLOW
         if replica.replid == loaded.replid:
-            return Advice.TAKEOVER if replica.offset > loaded.offset else Advice.FOLLOW
+            if replica.offset <= loaded.offset:
+                return Advice.FOLLOW
+            return Advice.KEEP if self.may_be_cut else Advice.TAKEOVER
         is_earlier = replica.is_dated and loaded.is_dated and replica.at_ms < loaded.at_ms
         if is_earlier and replica.offset <= loaded.offset:
             return Advice.FOLLOW

@@ -179,7 +179,8 @@ class Follower:
         self.stuck = ""  # why writes are missing here; cleared by the next full sync
         self._data_of: tuple[str, int] | None = None  # the primary we have synced with since `follow`
         self._shard: _Shard = None  # whose data we have as a replica, whichever primary it has now
-        self.files: DataPosition | None = None  # of that data, if it was loaded at start, until a sync
+        self.files: DataPosition | None = None  # of that data, if it is not from a stream, until a sync
+        self._is_saved = False  # whether the snapshot file has that data
         self._primary_lost_files = False  # as it has said on the current connection
         self._doubted: DataPosition | None = None  # our data, if this connection's primary may lack some
         self._connected_at_s: float | None = None
@@ -252,11 +253,12 @@ class Follower:
         if self._scope is not None:
             self._scope.cancel()
 
-    def defend_files(self, files: DataPosition) -> None:
-        """Call at start, if the data that was loaded is that of the primary that we are about to follow."""
+    def defend_files(self, files: DataPosition, *, is_saved: bool = True) -> None:
+        """Call at start or on demotion, if our data is that of the shard that we are about to follow."""
         config = self._config
         if refuses_data_loss(config) and (config[directives.APPENDONLY] or config[directives.SAVE]):
-            self._shard, self.files = self._shard_of(config[directives.REPLICAOF]), files
+            self._shard = self._shard_of(self.primary or config[directives.REPLICAOF])
+            self.files, self._is_saved = files, is_saved
 
     def _shard_of(self, primary: tuple[str, int] | None) -> _Shard:
         return primary if self.cluster is None else self.cluster.shard_id
@@ -469,7 +471,7 @@ class Follower:
         own, self._doubted = self._doubted, None
         if own is not None and own.replid != answer.replid and self.held_keys():
             self._flush()
-            self._kept_files.keep(is_saved=own is self.files)
+            self._kept_files.keep(is_saved=own is self.files and self._is_saved)
 
     def _check_history(self, answer: Continue | FullResync) -> None:
         """Raises HandshakeRefused unless we may take the offered stream."""

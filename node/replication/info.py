@@ -50,7 +50,7 @@ def add_replication(info: Info, replication: Replication, config: Config, clock:
         },
     )
     spilled = If(Size(replication.primary.replicas.all), replication.primary.spill.size_bytes, None)
-    info.add("replication", {"repl_spilled_bytes": spilled, "kept_files": replication.kept_files.path})
+    info.add("replication", {"repl_spilled_bytes": spilled, "kept_files": replication.kept_files.shown})
 
 
 def _of_replica(replication: Replication, config: Config, clock: Clock) -> Iterator[tuple[str, object]]:

@@ -27,7 +27,6 @@ from node.dispatch.dispatcher import Dispatcher
 from node.dispatch.propagation import Sink
 from node.key_migration.restore_jobs import RestoreJobs
 from node.observe.access import AccessRecorder
-from node.persistence.aof.positions import EXIT_TAG
 from node.persistence.aof.service import Aof
 from node.persistence.kept_files import KeptFiles
 from node.persistence.loading import LoadProgress
@@ -35,7 +34,7 @@ from node.persistence.rdb_loader import Losses, RdbLoader
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.replication.backlog_reserve import BacklogReserve
 from node.replication.confirmation import UNCERTAIN_READ
-from node.replication.data_loss import Advice, DataPosition, Origin, refuses_data_loss
+from node.replication.data_loss import NO_HISTORY, Advice, DataPosition, Origin, refuses_data_loss
 from node.replication.failover import Failover
 from node.replication.follower import Follower
 from node.replication.primary import Primary
@@ -97,6 +96,7 @@ class Replication:
         self._asked_offset = -1  # the offset for which `lagging` last requested acknowledgements
         self._withheld = False  # whether replicas are refused
         self._aof = aof
+        self._changes = context.changes
         self.kept_files = KeptFiles(context, snapshots=snapshots, aof=aof)
         self.has_lost_files = False  # this and the next: see node.replication.data_loss
         self.origin: Origin | None = None
@@ -144,7 +144,7 @@ class Replication:
         self.follower.failover = self.failover
         self.primary.confirmation.file = aof.writer
         self.on_data_replaced.append(aof.start_anew)
-        stream.on_new_id.append(aof.writer.stop_positions)
+        stream.on_new_id.extend([aof.writer.stop_positions, self._name_history])
         aof.on_change.append(self.follower.recheck)
         context.changes.on_flush.append(self._accept_loss)
         context.loop.writers.append(self.primary)
@@ -264,8 +264,19 @@ class Replication:
             )
         self.follower.follow((host, port), data_age_ms)
         if was_primary:
+            self._defend_writes(is_replaced=data_age_ms is not None or self.follower.cluster is None)
             self._end_blocks()
         self._role_changed()
+
+    def _defend_writes(self, *, is_replaced: bool) -> None:
+        """On demotion: our successor may lack some (`node.replication.data_loss`)."""
+        origin, cluster, stream = self.origin, self.follower.cluster, self.stream
+        is_unchanged = not self._changes.total or (cluster is not None and cluster.is_unproven)
+        if origin and is_unchanged and (origin.is_snapshot or origin.loaded.replid != NO_HISTORY):
+            self.follower.defend_files(origin.loaded, is_saved=origin.is_snapshot)
+        elif (is_replaced or (origin and is_unchanged)) and not self.follower.files:
+            own = DataPosition(stream.replid, stream.data_offset, self._clock.update_steady())
+            self.follower.defend_files(own, is_saved=False)
 
     def promote(self, *, expects_replicas: bool = False) -> None:
         """Becomes a primary at once, with the current data; does nothing on a primary.
@@ -276,15 +287,15 @@ class Replication:
         if self.is_primary:
             return
         self.primary.grace.role_changed(expects_replicas=expects_replicas)  # before a shortage is logged
-        files = self.follower.defended() if self.follower.files else None
+        now_ms = self._clock.update_steady()
+        data = self.follower.defended() or DataPosition(self.stream.replid, self.stream.offset, now_ms)
         self.follower.follow(None)
         if self.follower.gave_up_data:  # the files still have it, and would replay new writes on top of it
             self.follower.gave_up_data = False
             self._data_replaced()
         self._branch()
         self._role_changed(expects_replicas=expects_replicas)
-        if files is not None:  # a sibling that was down may have newer ones
-            self.origin = Origin(files, is_snapshot=False, started_ms=self._clock.update_steady())
+        self.origin = Origin(data, is_snapshot=False, started_ms=now_ms)
 
     def start_history(self) -> None:
         """Continues as a primary under a new replication id, after an election."""
@@ -327,15 +338,21 @@ class Replication:
         self.has_lost_files, self.origin = False, None
 
     def mark_exit(self) -> None:
-        """Ends the AOF with our position, which it does not have otherwise. A record has its own."""
-        position = self.position()
-        if (
-            position
-            and self._aof.holds_all
-            and refuses_data_loss(self._config)
-            and not self.follower.has_record
-        ):
-            self._aof.writer.annotate(b"#%b%b:%d\r\n" % (EXIT_TAG, position.replid, position.offset))
+        self._name_history()
+        if self._aof.holds_all:
+            self._aof.writer.mark_exit()
+
+    def mark_position(self) -> None:
+        """Lets the AOF's position follow a stream that moves without changes."""
+        self._name_history()
+        if self._aof.holds_all:
+            self._aof.writer.mark()
+
+    def _name_history(self) -> None:
+        """For the AOF's marks (`node.persistence.aof.positions`). A record has its own positions."""
+        stream = self.stream
+        is_counted = stream.backlog is not None and not (stream.is_torn or self.follower.has_record)
+        self._aof.writer.set_history(stream.replid if is_counted and refuses_data_loss(self._config) else b"")
 
     def follow_for(self, host: str, port: int, client: str) -> bool:
         """REPLICAOF from `client`; False if we already follow that primary."""
@@ -518,6 +535,7 @@ class Replication:
     def every_second(self) -> None:
         self._clock.update()
         self.primary.every_second()
+        self.mark_position()  # before a PING is sent
         self.follower.every_second()
         self.backlog_reserve.every_second()
 
@@ -550,6 +568,7 @@ class Replication:
         return self.is_primary and not (self.primary.offset_held or StateFlag.PAUSED in self._server_state)
 
     def _choose_sink(self) -> None:
+        self._name_history()
         wanted = self.stream.is_produced = self.is_primary and self.stream.backlog is not None
         if wanted and self.stream not in self._sinks:
             self._sinks.append(self.stream)

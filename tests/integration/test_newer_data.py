@@ -1,10 +1,13 @@
-"""A primary that is restarted from its files overwrites no newer data of its replicas."""
+"""Neither a restarted primary nor a stale replica overwrites newer data."""
 
 from __future__ import annotations
 
+import json
 import random
+import re
+import shlex
 import shutil
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
@@ -17,6 +20,8 @@ from waiting import wait_until
 
 SNAPSHOTS = {"save": "3600 1"}
 AOF = {"appendonly": "yes", "save": ""}
+DEFAULT_TIMEOUT = {"cluster-node-timeout": "15000"}
+DEBUG = {"enable-debug-command": "yes"}
 
 
 def info(node: Server) -> dict[str, str]:
@@ -63,16 +68,17 @@ def shut_down(node: Server) -> None:
 
 def kept(cluster: Cluster) -> list[Path]:
     paths = [path for node in cluster.nodes for path in node.directory.glob("*kept-*")]
-    reported = [fields["kept_files"] for node in cluster.nodes if "kept_files" in (fields := info(node))]
-    assert [Path(path).resolve() for path in reported] == [path.resolve() for path in paths]
-    return paths
+    listed = (info(node).get("kept_files", "").split(",") for node in cluster.nodes)
+    reported = [Path(path).resolve() for each in listed for path in each if path]
+    assert sorted(reported) == sorted(path.resolve() for path in paths)
+    return reported
 
 
 def count_keys_in(path: Path, cluster: Cluster) -> int:
     """What a node has after a start from its kept files."""
     for node in cluster.nodes:
         node.kill()
-    [node] = [node for node in cluster.nodes if node.directory == path.parent]
+    [node] = [node for node in cluster.nodes if node.directory.samefile(path.parent)]
     own = path.with_name(path.name.removeprefix("kept-"))
     shutil.rmtree(own, ignore_errors=True)
     path.replace(own)
@@ -233,21 +239,162 @@ def test_clean_restarts_and_crashes_of_a_replica_leave_no_trace(config: dict[str
         assert (primaries(cluster), replica.call("DBSIZE"), kept(cluster)) == ([primary], 1_000, [])
 
 
-def test_crashes_of_a_primary_with_an_aof_leave_one_copy() -> None:
-    """The last one costs it the end of its file."""
+def test_a_replica_keeps_what_a_crash_has_cut_from_the_aof_of_its_primary() -> None:
     with Cluster(shards=1, config=AOF) as cluster:
         primary, _ = cluster.nodes
-        for numbers in (range(1_000), range(1_000, 2_000)):
-            settle(cluster)
-            [increment] = primary.directory.glob("appendonlydir/*.incr.aof")
-            earlier = increment.read_bytes()
-            write(cluster, numbers)
-            primary.kill()
-            if earlier:
-                increment.write_bytes(earlier)
-            primary.restart()
-            wait_until(lambda: info(primary)["connected_slaves"] == "1", "the replica follows")
+        write(cluster, range(1_000))
+        settle(cluster)
+        [increment] = primary.directory.glob("appendonlydir/*.incr.aof")
+        earlier = increment.read_bytes()
+        write(cluster, range(1_000, 2_000))
+        primary.kill()
+        increment.write_bytes(earlier)
+        primary.restart()
+        wait_until(lambda: info(primary)["connected_slaves"] == "1", "the replica follows")
         settle(cluster)
         assert (primaries(cluster), primary.call("DBSIZE")) == ([primary], 1_000)
         [path] = kept(cluster)
         assert count_keys_in(path, cluster) == 2_000
+
+
+def leave_behind(primary: Server, replica: Server) -> None:
+    """Gives the list `jobs` 100 more items, which the replica lacks. It keeps its bus links."""
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, primary.address)
+    primary.call("CLIENT", "KILL", "TYPE", "replica")
+    wait_until(lambda: info(replica)["master_link_status"] == "down", "the replica has no link")
+    primary.call("RPUSH", "jobs", *range(100))
+
+
+def check(node: Server) -> tuple[int, list[str]]:
+    """The exit status, and the actions for kept files."""
+    result = CliRunner().invoke(cli, ["cluster", "check", node.address, "--json"])
+    findings = json.loads(result.output)["findings"]
+    return result.exit_code, [each["action"] for each in findings if each["code"] == "kept-files"]
+
+
+def test_a_primary_that_returns_in_time_is_not_replaced_by_a_stale_replica() -> None:
+    with Cluster(config={**AOF, **DEFAULT_TIMEOUT, **DEBUG}) as cluster:
+        primary, [replica] = cluster.primary_of("jobs"), cluster.replicas_of("jobs")
+        primary.call("RPUSH", "jobs", "first")
+        wait_until(lambda: replica.call("DBSIZE") == 1, "the replica has the list")
+        leave_behind(primary, replica)
+        shut_down(primary)
+        wait_until(lambda: b"is behind" in replica.call("CLUSTER", "INFO"), "the replica waits")
+        replica.call("DEBUG", "FAULT", "HEAL")
+        primary.restart()
+        settle(cluster)
+        assert (primary.call("LLEN", "jobs"), kept(cluster)) == (101, [])
+
+
+@pytest.mark.parametrize(
+    ("config", "end"),
+    [(AOF, Server.kill), (AOF, None), (SNAPSHOTS, shut_down), (SNAPSHOTS, None)],
+    ids=["AOF, killed", "AOF, running", "RDB, stopped", "RDB, running"],
+)
+def test_a_replaced_primary_keeps_the_writes_that_its_successor_lacks(
+    config: dict[str, str], end: Callable[[Server], None] | None
+) -> None:
+    with Cluster(shards=1, config={**config, **DEBUG}) as cluster:
+        write(cluster, range(10))
+        primary, replica = cluster.nodes
+        leave_behind(primary, replica)
+        if end:
+            end(primary)
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        if end:
+            primary.restart()
+        wait_until(lambda: primaries(cluster) == [replica], "the old primary follows")
+        settle(cluster)
+        [path], (status, [action]) = kept(cluster), check(replica)
+        assert (status, replica.call("LLEN", "jobs")) == (1, 0)
+        result = CliRunner().invoke(cli, [*shlex.split(action)[1:], "--addr", replica.address, "--yes"])
+        assert (result.exit_code, replica.call("LLEN", "jobs")) == (0, 100)
+        (shutil.rmtree if path.is_dir() else Path.unlink)(path)
+        assert check(replica)[1] == []
+
+
+def test_later_copies_spare_the_first_two() -> None:
+    with Cluster(shards=1, config={**SNAPSHOTS, **DEBUG}) as cluster:
+        write(cluster, range(10))
+        primary, replica = cluster.nodes
+        for number in range(4):
+            leave_behind(primary, replica)
+            primary.call("SET", "event", f"number {number}")
+            replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+            wait_until(lambda: primaries(cluster) == [replica], "the old primary follows")
+            settle(cluster)
+            replica.call("DEBUG", "FAULT", "HEAL")
+            cluster.failover(primary)
+            settle(cluster)
+        events = [re.findall(rb"number (\d)", path.read_bytes()) for path in kept(cluster)]
+        assert (events, len(check(primary)[1])) == ([[b"0"], [b"1"], [b"3"]], 3)
+
+
+def test_a_sibling_that_was_ahead_of_the_winner_keeps_its_data() -> None:
+    with Cluster(shards=1, replicas=2, config={**SNAPSHOTS, **DEBUG}) as cluster:
+        write(cluster, range(10))
+        primary, winner, sibling = cluster.nodes
+        leave_behind(primary, winner)
+        wait_until(lambda: sibling.call("DBSIZE") == 11, "the sibling has the list")
+        primary.kill()
+        winner.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        primary.restart()
+        wait_until(lambda: primaries(cluster) == [winner], "the old primary follows")
+        settle(cluster)
+        [path] = kept(cluster)
+        assert (path.parent, count_keys_in(path, cluster)) == (sibling.directory, 11)
+
+
+@pytest.mark.parametrize("config", [SNAPSHOTS, AOF], ids=["RDB", "AOF"])
+def test_kills_of_idle_primaries_leave_no_trace(config: dict[str, str]) -> None:
+    with Cluster(shards=1, replicas=2, voters=True, config=config) as cluster:
+        write(cluster, range(10))
+        for node in cluster.nodes:
+            node.call("SAVE")
+        for _ in range(2):
+            [primary] = primaries(cluster)
+            history = info(primary)["master_replid"].encode()
+            files = primary.directory.glob
+            wait_until(
+                lambda: all(history in file.read_bytes() for file in files("append*/*.incr.aof")),  # noqa: B023
+                "an AOF has its position",
+            )
+            primary.kill()
+            others = [node for node in cluster.nodes if node != primary]
+            wait_until(lambda: any(info(node)["role"] == "master" for node in others), "it is replaced")  # noqa: B023
+            primary.restart()
+            settle(cluster)
+        assert (count_keys(primaries(cluster)), kept(cluster)) == (10, [])
+
+
+def test_a_primary_killed_amid_writes_keeps_its_aof_only_for_a_lost_write() -> None:
+    """No fsync postpones a write, and no PING can be marked without being sent."""
+    config = {**AOF, **DEBUG, "appendfsync": "no", "repl-ping-replica-period": "3600"}
+    with Cluster(shards=1, config=config) as cluster:
+        write(cluster, range(10))
+        primary, replica = cluster.nodes
+        for is_lost in (False, False, True):
+            settle(cluster)
+            with redis.Redis(port=primary.port) as client:
+                client.bgrewriteaof()
+                for number in range(200):
+                    client.set("count", number)
+                for _ in range(30):  # the stream gains more on the file than the lost write's size
+                    client.pipeline().incr("count").incr("count").execute()
+                    assert client.wait(1, 0) == 1
+                if is_lost:
+                    leave_behind(primary, replica)
+                else:
+                    client.set("count", "last")
+                    wait_until(lambda: replica.call("DEBUG", "DIGEST") == primary.call("DEBUG", "DIGEST"))  # noqa: B023
+            primary.kill()
+            increment = max(primary.directory.glob("appendonlydir/*.incr.aof"))
+            written = increment.read_bytes()
+            assert written.count(b"#AT:") < 50
+            increment.write_bytes(re.sub(rb"(#AT:.*\n)+\Z", b"", written))  # as if the kill had come sooner
+            replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+            primary.restart()
+            wait_until(lambda: primaries(cluster) == [replica], "the old primary follows")  # noqa: B023
+            settle(cluster)
+            assert [len(kept(cluster)), len(check(replica)[1])] == [is_lost, is_lost]
+            primary, replica = replica, primary

@@ -29,6 +29,7 @@ from ctl.execute.local.stop_record import has_stopped_cleanly, info_of
 from ctl.execute.local.survivors import require_surviving_others
 from ctl.plan.steps import Note, OnEvent
 from ctl.snapshot import Address, keys_by_database
+from node.formats.kept_names import KEPT_PREFIXES
 
 
 async def keep_removed(
@@ -106,7 +107,7 @@ async def _follows(cluster: LocalCluster, replica: LocalNode, primary: LocalNode
 
 
 async def _keep_replica(cluster: LocalCluster, node: LocalNode, fleet: Fleet, on_event: OnEvent) -> None:
-    """Replaces its earlier copy, as a Shoal node does. One that answers saves first. Raises CtlError."""
+    """Replaces only its third copy, as a Shoal node does. One that answers saves first. Raises CtlError."""
     conf = cluster.conf_path(node)
     kind, path = loaded_path(conf)
     if (await info_of(cluster, node, fleet)).get("loading") == "0":
@@ -116,8 +117,10 @@ async def _keep_replica(cluster: LocalCluster, node: LocalNode, fleet: Fleet, on
         return  # a snapshot is left over from a full sync
     if not path.exists():
         return
-    kept = path.with_name(f"kept-{path.name}")
-    if (copy := keep_copy(path)) != kept:
+    places = [path.with_name(prefix + path.name) for prefix in KEPT_PREFIXES]
+    kept = copy = keep_copy(path)
+    if copy not in places:
+        kept = next((place for place in places if not place.exists()), places[-1])
         shutil.rmtree(kept, ignore_errors=True)
         try:
             copy.replace(kept)

@@ -243,7 +243,9 @@ def _tls_directives(port: int, tls: TlsOptions) -> list[Directive]:
     ]
 
 
-_ANNOUNCED = re.compile(r"(cluster|replica)-announce-(ip|hostname|port|tls-port|bus-port|client-ipv[46])")
+_ANNOUNCED = re.compile(
+    r"(cluster|replica)-announce-(ip|hostname|(tls-|bus-)?port|client-ipv[46]|proxy-endpoint)"
+)
 _DIRECTORY = re.compile(r"""^dir (["']?/.*)$""", re.MULTILINE)
 
 

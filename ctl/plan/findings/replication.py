@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterator
 
@@ -44,13 +45,16 @@ def replication_links(inspection: Inspection) -> Iterator[Finding]:
 
 def kept_files(inspection: Inspection) -> Iterator[Finding]:
     for member in inspection.snapshot.members:
-        if member.view is not None and (path := member.view.info.get("kept_files")):
+        paths = member.view.info.get("kept_files", "") if member.view else ""
+        for path in filter(None, re.split(",(?=/)", paths)):
             yield Finding(
-                "info",
+                "warning",
                 "kept-files",
                 f"{member.name} keeps earlier data as {path}",
-                "It has since copied a restarted primary, which may have lacked some writes. If no key is "
-                "missing, delete that copy to free its disk space.",
+                "It has since copied a primary that may lack some of those writes. On that node's machine, "
+                "the import brings back missing keys. For a key that exists, use --replace --match KEY "
+                "instead of --skip-existing; that undoes its later writes. Then delete the copy, which ends "
+                f"this warning: rm -r {shlex.quote(path)}",
                 (member.node_id,),
                 f"ctl cluster import {shlex.quote(path)} --skip-existing",
             )

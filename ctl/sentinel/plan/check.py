@@ -75,6 +75,10 @@ def _of_replication(snapshot: SentinelSnapshot, inspection: Inspection) -> Itera
         if found.code == "link-down":
             found = replace(found, action="Its log says why. After a password change it is often masterauth.")
         yield found
+    for found in replication.kept_files(inspection):
+        why = "It has since copied a primary that may lack some of those writes."
+        action = "Start a spare server on that copy, and take what is missing. Then delete the copy."
+        yield replace(found, explanation=why, action=action)
 
 
 def primary_down(snapshot: SentinelSnapshot) -> Iterator[Finding]:

@@ -32,6 +32,9 @@ cdef class AofBuffer(Sink):
     cdef readonly int64_t position_offset  # the last of those offsets
     cdef public bint is_position_due  # even without a change
     cdef public object before_position  # unless None, it is called first
+    cdef public bytes history  # the replication id for marks; empty if the stream does not describe the data
+    cdef public bint is_history_due  # the files may name another history
+    cdef int64_t _counted_offset  # the last mark's offset, plus the bytes of the commands after it
 
     cdef int _write(self, bint force) except -1 nogil
     cdef int _append(self, size_t* written_bytes) noexcept nogil

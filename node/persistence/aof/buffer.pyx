@@ -44,6 +44,7 @@ cdef class AofBuffer(Sink):
     def __init__(self, Clock clock not None, Sink stream not None, Policy policy not None, faults):
         self._clock, self._stream, self._policy, self.is_file, self.position_prefix = clock, stream, policy, True, b""
         self.write_error = self.sync_error = ""
+        self.history = b""
         self._faults, self.retired, self.on_synced = faults, [], []
 
     def __dealloc__(self):
@@ -55,9 +56,14 @@ cdef class AofBuffer(Sink):
         if self.stamps and now_s > self._stamped_s:
             self._stamped_s = now_s
             self.put(stamp, snprintf(stamp, 32, b"#TS:%lld\r\n", <long long> now_s), NULL)
+        if self.is_history_due or not self._policy.is_replica:  # a primary's stream takes these commands after us
+            _add_mark(self)
         self.fed += 1
         self._has_news = True
-        return Sink.take(self, db, commands)
+        cdef int64_t start = self.offset
+        Sink.take(self, db, commands)
+        self._counted_offset += self.offset - start
+        return 0
 
     cdef void put(self, const char* data, size_t size, Blob* blob) noexcept nogil:
         share_output(&self._unwritten, data, size, blob)
@@ -68,6 +74,12 @@ cdef class AofBuffer(Sink):
         self.put(line, len(line), NULL)
         self.fed += 1
         self._has_news = True
+
+    def mark(self):
+        """Adds a mark if the stream has moved without a change."""
+        if _can_mark_end(self) and _add_mark(self):
+            self.fed += 1
+            self._has_news = True
 
     def flush(self):
         """Writes what the end of the turn would."""
@@ -103,6 +115,8 @@ cdef class AofBuffer(Sink):
                 with gil:
                     self.before_position()
             _add_position(self)
+        if self._has_news and _can_mark_end(self):
+            _add_mark(self)
         self._has_news, fed, offset = False, self.fed, self._stream.offset
         cdef int64_t started_ns = now_ns()
         error = self._append(&size)
@@ -196,8 +210,9 @@ cdef class AofBuffer(Sink):
         self._has_news, self.write_error = False, ""
 
     def begin_file(self):
-        """Makes the next write repeat SELECT and the timestamp, since each file needs its own."""
+        """Makes the next write repeat SELECT, the timestamp and the history, since each file needs its own."""
         self.selected, self._stamped_s = -1, 0
+        self.is_history_due |= bool(self.history)
 
     @property
     def buffer_bytes(self):
@@ -210,6 +225,29 @@ cdef void _count_stall(AofBuffer buffer, double started_s, double ended_s) noexc
         buffer.stalls, buffer.last_stall_s = buffer.stalls + 1, ended_s
     elif buffer.syncs_each_write or ended_s - buffer.last_stall_s > RECOVERY_S:
         buffer.stalls = 0
+
+
+cdef inline bint _can_mark_end(AofBuffer buffer) noexcept nogil:
+    """Not while a replica applies commands, since its offset lags behind them."""
+    return bytes_len(buffer.history) and not (buffer._policy.is_replica and buffer._policy.from_primary)
+
+
+cdef bint _add_mark(AofBuffer buffer) noexcept nogil:
+    """Adds one unless the file already implies the stream's position: see positions.py."""
+    cdef char[80] line
+    cdef long long offset = buffer._stream.offset
+    cdef int size
+    if not buffer.is_history_due:
+        if buffer._counted_offset == offset or not bytes_len(buffer.history):
+            return False
+        size = snprintf(line, sizeof(line), b"#AT:%lld\r\n", offset)
+    elif bytes_len(buffer.history):
+        size = snprintf(line, sizeof(line), b"#AT:%.40s:%lld\r\n", bytes_data(buffer.history), offset)
+    else:
+        size = snprintf(line, sizeof(line), b"#AT:\r\n")
+    buffer.put(line, size, NULL)
+    buffer._counted_offset, buffer.is_history_due = offset, False
+    return True
 
 
 cdef void _add_position(AofBuffer buffer) noexcept nogil:

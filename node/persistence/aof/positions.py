@@ -8,8 +8,12 @@ A rewrite continues in a new increment, which starts with `#PREV:<bytes>`, the s
 manifest has the size of the base. If a file is loaded with another size, or a command fails, changes are
 missing in between, and no position counts.
 
-Without a record, a clean exit writes `#EXIT:<replication id>:<offset>`, for `node.replication.data_loss`. It
-counts until the next command. It allows no partial resync either, since operators edit these files.
+Without a record, `node.replication.data_loss` needs the position in the replication stream. That is the last
+*mark*, `#AT:<replication id>:<offset>`, plus the bytes of the commands after it. The stream has much the same
+bytes as the file, so a mark is written only where that sum would be wrong, as after a PING or GETACK: before
+a primary's next command, at the end of a batch, or by the cron. It omits an id that is unchanged. A bare
+`#AT:` precedes commands that the stream does not count. A clean exit writes `#EXIT:<id>:<offset>`, which
+counts until the next command. Marks allow no partial resync either, since operators edit these files.
 """
 
 from __future__ import annotations
@@ -21,16 +25,18 @@ TAG = b"POS:"
 NO_POSITION = b"#%b\r\n" % TAG
 PREVIOUS_TAG = b"PREV:"
 EXIT_TAG = b"EXIT:"
+RUNNING_TAG = b"AT:"
 SHARD_DIGITS = 8
 
 _position = re.compile(TAG + rb"([0-9a-f]{1,40}):([0-9]{1,19}):([0-9]{1,19})").fullmatch
-_exit = re.compile(EXIT_TAG + rb"([0-9a-f]{40}):([0-9]{1,19})").fullmatch
+_mark = re.compile(rb"[A-Z]+:(?:([0-9a-f]{40}):)?([0-9]{1,19})").fullmatch
 
 
-def parse_exit(annotation: bytes) -> tuple[bytes, int] | None:
-    """The replication id and offset that a clean exit has written."""
-    found = _exit(annotation)
-    return (found[1], int(found[2])) if found else None
+def parse_mark(annotation: bytes, previous: tuple[bytes, int] | None) -> tuple[bytes, int] | None:
+    """The replication id and offset after EXIT_TAG or RUNNING_TAG."""
+    found = _mark(annotation)
+    replid = found and (found[1] or (previous and previous[0]))
+    return (replid, int(found[2])) if found and replid else None
 
 
 class ShardPosition(NamedTuple):

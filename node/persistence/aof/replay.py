@@ -40,7 +40,7 @@ from node.formats.rdb.search_commands import UNSUPPORTED
 from node.observe.access import AccessRecorder
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
-from node.persistence.aof.positions import EXIT_TAG, PREVIOUS_TAG, TAG, parse_exit
+from node.persistence.aof.positions import EXIT_TAG, PREVIOUS_TAG, RUNNING_TAG, TAG, parse_mark
 from node.persistence.aof.runner import AofCommandRunner
 from node.persistence.aof.salvage import commands_behind, copy_tail, tail_name
 from node.persistence.files import keep_aside
@@ -109,7 +109,8 @@ class Replay:
         self._templates = TemplateAnnotations()
         self._previous = b""  # the annotation that describes the last file loaded, if that was an increment
         self.last_position = b""  # an annotation: see positions.py
-        self.exit_position: tuple[bytes, int] | None = None
+        self.end_position: tuple[bytes, int] | None = None
+        self.has_exited = False  # whether a clean exit has written that
         self.has_gap = False
         self.base_version = DataVersion()
 
@@ -186,8 +187,9 @@ class Replay:
     async def run(self, path: str, batch: CommandBatch, end: int) -> None:
         """Runs the batch up to the file offset `end`. Raises AofError."""
         at, size = 0, end - batch.offset
+        known = None if self.has_exited else self.end_position
+        self.end_position, self.has_exited = known and (known[0], known[1] + size), False
         while at < size:
-            self.exit_position = None
             count = _COMMANDS_IN_STEP
             if self._delay is not None and self._delay.per_key_s:
                 count = 1
@@ -212,8 +214,9 @@ class Replay:
             self.base_version = DataVersion.parse(annotation.removeprefix(VERSION_TAG))
         elif annotation.startswith(TAG) and not self.has_gap:
             self.last_position = annotation
-        elif annotation.startswith(EXIT_TAG) and not self.has_gap:
-            self.exit_position = parse_exit(annotation)
+        elif annotation.startswith((EXIT_TAG, RUNNING_TAG)) and not self.has_gap:
+            self.end_position = parse_mark(annotation, self.end_position)
+            self.has_exited = annotation.startswith(EXIT_TAG)
         elif annotation.startswith(PREVIOUS_TAG) and self._previous not in (b"", annotation):
             self.note_resized(f"The increment before {path}")
 
@@ -222,7 +225,7 @@ class Replay:
         self._note_gap()
 
     def _note_gap(self) -> None:
-        self.last_position, self.has_gap = b"", True
+        self.last_position, self.end_position, self.has_gap = b"", None, True
 
     def _refused(self, path: str, offset: int, sent_name: bytes, text: bytes) -> None:
         """Handles a command's error reply. Raises AofError if the command must not be skipped."""

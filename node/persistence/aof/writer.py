@@ -38,7 +38,7 @@ from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog, Sink
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
-from node.persistence.aof.positions import NO_POSITION, PREVIOUS_TAG, ShardPosition
+from node.persistence.aof.positions import EXIT_TAG, NO_POSITION, PREVIOUS_TAG, ShardPosition
 from node.persistence.snapshot import Snapshots
 
 SYNC_PERIOD_S = 1.0
@@ -213,6 +213,17 @@ class AofWriter(AofBuffer):
             self.annotate(NO_POSITION)
         self.last_position = None
 
+    def set_history(self, replid: bytes) -> None:
+        self.is_history_due |= replid != self.history
+        self.history = replid
+
+    def mark_exit(self) -> None:
+        if self.history:
+            self.mark()
+            self.annotate(b"#%b%b:%d\r\n" % (EXIT_TAG, self.history, self._stream.offset))
+            self.write_out()
+            self.is_history_due = True  # the exit may still fail
+
     def _write_position(self) -> None:
         if self.appender is None or self.last_position is None:
             return
@@ -333,7 +344,7 @@ class AofWriter(AofBuffer):
         self.written_fed, self.written_offset = self.fed, self._stream.offset
         self.synced_up_to(self.written_fed, self.written_offset)
         if self not in self._propagation.sinks:
-            self._propagation.sinks.append(self)
+            self._propagation.sinks.insert(0, self)  # before the stream: see `take`
             self._loop.writers.append(self)
         self._write_position()
 
@@ -358,6 +369,7 @@ class AofWriter(AofBuffer):
         self.appender = appender
         self.begin_file()
         self._write_position()
+        self.mark()
         self._sync_soon()
 
     def close(self) -> None:

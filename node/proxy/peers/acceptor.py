@@ -55,6 +55,7 @@ class Acceptor(Introductions):
         super().__init__(acl, reservations.release)
         self._config = context.config
         self._loop = context.loop
+        self._timers = context.timers
         self._clients = context.clients
         self._logins = acl
         self._cluster = cluster
@@ -89,16 +90,30 @@ class Acceptor(Introductions):
                 )
                 trunk.push(CONFIRMED)
                 self._senders[trunk] = node_id
+                self._watch_machine(node_id)
+
+    def _watch_machine(self, node_id: str) -> None:
+        assert self._cluster is not None
+        if (member := self._cluster.core.state.members.get(node_id)) is not None:
+            self._cluster.order(lambda core, now_ms: core.watch_machine(member, now_ms))
+
+    def note_change(self) -> None:
+        """Call when the routes change, as they do when a machine goes dark."""
+        if self._senders:
+            self._timers.after(0, self.close_failed)
 
     def close_failed(self) -> None:
-        """Closes the silent trunks of failed nodes, whose links would go on waiting and tracking."""
+        """Closes the trunks of dark machines and of hung nodes, whose links would keep their reservations."""
         assert self._cluster is not None
         members = self._cluster.core.state.members
         since_ms = self._clients.clock.steady_ms - self._config[directives.CLUSTER_NODE_TIMEOUT]
         for trunk, node_id in list(self._senders.items()):
+            member = members.get(node_id)
             if trunk.closing:
                 del self._senders[trunk]
-            elif node_id in members and members[node_id].failed and trunk.last_seen_ms < since_ms:
+            elif member is not None and (
+                member.is_silent or (member.failed and trunk.last_seen_ms < since_ms)
+            ):
                 trunk.close("the node has failed")
 
     def make_trunk(self, client: Client, challenge: bytes) -> Trunk:

@@ -28,7 +28,7 @@ from node.proxy.forwarding.native_links import NativeLinks, ReadyLinks
 from node.proxy.peers.acceptor import CONFIRMED, LINKS, Acceptor, challenge_prefix
 from node.proxy.peers.refusals import UNPROVEN_LOGIN
 from node.proxy.peers.requests import InternalRequests
-from node.proxy.peers.silence import close_when_dark
+from node.proxy.peers.silence import close_if_blocked
 from node.proxy.peers.topology import Address, Topology
 from node.resp.stream import RESERVE_CLAIM, LinkError, connect
 from node.tls.contexts import Tls
@@ -129,14 +129,12 @@ class LinkManager(NativeLinks):
         cluster: Cluster,
         topology: Topology,
         requests: InternalRequests,
-        start: Callable[[Callable[[], Awaitable[None]]], None],
     ) -> None:
         super().__init__(context, acceptor, topology, PoolLink)
         self._config = context.config
         self._tls = tls
         self._cluster = cluster
         self.requests = requests
-        self._start = start
         self._connecting: dict[trio.CancelScope, Address] = {}
         self._plain: set[PoolLink] = set()
         self._plain_until_ms: dict[Address, int] = {}
@@ -173,7 +171,6 @@ class LinkManager(NativeLinks):
                 trunk = self._trunks[node] = self._acceptor.make_trunk(link, challenge)
                 if answer == [CONFIRMED]:
                     trunk.use_signals()
-                self._start(partial(close_when_dark, trunk, node, self._local_host, self._machine_timeout_ms))
         except OSError:
             raise NoLinkError from None
         finally:
@@ -182,9 +179,6 @@ class LinkManager(NativeLinks):
     @property
     def _local_host(self) -> str | None:
         return self._config[directives.BIND_SOURCE_ADDR] or None
-
-    def _machine_timeout_ms(self) -> int:
-        return self._cluster.core.settings.machine_timeout_ms
 
     async def _prove_membership(self, link: PoolLink, challenge: bytes) -> list[bytes]:
         """Repeats the challenge on the bus, which may lose it. Returns the answer; raises NoLinkError."""
@@ -199,6 +193,7 @@ class LinkManager(NativeLinks):
             raise NoLinkError
         link.ask(b"", 1, take)
         self._cluster.replace_stuck_link(member)
+        self._cluster.order(lambda core, now_ms: core.watch_machine(member, now_ms))
         with trio.move_on_after(CONNECT_TIMEOUT_S):
             while not answered.is_set():
                 self._cluster.order(lambda core, now_ms: core.send_note([member], challenge, now_ms))
@@ -261,6 +256,8 @@ class LinkManager(NativeLinks):
         reachable = set(self.topology.everyone())
         for node in self._trunks.keys() - reachable:
             self._trunks.pop(node).close("the node cannot be reached")
+        for trunk in list(self._trunks.values()):
+            close_if_blocked(trunk, self._config[directives.CLUSTER_NODE_TIMEOUT])
         for link in [link for link in self._plain if link.node not in reachable]:
             link.close("the node cannot be reached")
         for attempt, node in self._connecting.items():

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from node.base.errors import CommandError
 from node.config.config import Config
-from node.config.table import CLUSTER_PROXY_TIMEOUT, CLUSTER_PROXY_TRANSACTIONS
+from node.config.table import CLUSTER_NODE_TIMEOUT, CLUSTER_PROXY_TIMEOUT, CLUSTER_PROXY_TRANSACTIONS
 from node.proxy.forwarding.routing import EncodedRequests
 from node.registry.registry import CommandTable
 from node.resp.encode import command
@@ -29,6 +29,7 @@ class InternalRequests(EncodedRequests):
         self.reserve = self.name(b"_RESERVE")
         self.part = table.current_name(b"_PART")
         self.unfence = self.encode(b"_RESERVE", b"UNFENCE", b"0")
+        self.release = self.encode(b"_RESERVE", b"SLOTS", b"0")
         self.can_reserve = all(
             map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_MULTI", b"_RESERVE"))
         )
@@ -36,6 +37,11 @@ class InternalRequests(EncodedRequests):
         config.on_change(CLUSTER_PROXY_TRANSACTIONS, self._follow_transactions)
         self._follow_timeout(config[CLUSTER_PROXY_TIMEOUT])
         config.on_change(CLUSTER_PROXY_TIMEOUT, self._follow_timeout)
+        self._follow_node_timeout(config[CLUSTER_NODE_TIMEOUT])
+        config.on_change(CLUSTER_NODE_TIMEOUT, self._follow_node_timeout)
+
+    def _follow_node_timeout(self, timeout_ms: int) -> None:
+        self.grace_ms = timeout_ms
 
     def _follow_timeout(self, timeout_ms: int) -> None:
         self.timeout_ms = timeout_ms

@@ -42,7 +42,8 @@ class Topology(Owners):
         """The port that replicas use."""
         if member.myself:
             return SELF
-        if member.unreachable or member.handshake or not member.ip or member.node_id in self._faults.cut:
+        is_away = member.unreachable or member.is_silent or member.node_id in self._faults.cut
+        if is_away or member.handshake or not member.ip:
             return None
         return member.ip, member.port_of(second=self._core.settings.replicates_by_second_port)
 

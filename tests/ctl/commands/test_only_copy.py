@@ -287,9 +287,10 @@ def test_the_start_of_a_crashed_primary_destroys_no_writes_of_its_replica(
         assert send(port, "GET b") == "unsaved"
         assert not [*ctl.directory.rglob("kept-*")]
     else:
-        [kept] = ctl.directory.rglob("kept-*")
-        assert kept.name in "".join(said.split())
-        assert b"unsaved" in kept.read_bytes()
+        second, first = sorted(ctl.directory.rglob("kept-*"))
+        assert second.name in "".join(said.split())
+        assert b"earlier" in first.read_bytes()
+        assert b"unsaved" in second.read_bytes()
 
 
 def test_a_drill_that_ends_before_the_election_keeps_earlier_keys(ctl: Any, create: Create) -> None:

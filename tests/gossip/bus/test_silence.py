@@ -50,6 +50,10 @@ def logged(cluster: Cluster, text: str) -> list[str]:
 @pytest.mark.parametrize("shape", [(6, 1), (3, 2, (1, 2, 3)), (9, 2)], ids=["six", "one-shard", "nine"])
 def test_a_cut_off_primary_stops_and_is_then_replaced(seed: int, shape: tuple) -> None:
     cluster = formed(seed, *shape)
+    for node in () if seed % 2 else cluster.nodes:  # as with proxy ports
+        for member in node.life.core.state.others():
+            cluster.act(node.number, lambda core, now_ms, member=member: core.watch_machine(member, now_ms))
+    cluster.advance(1_500)
     cluster.partition([[1]])
     stopped_ms = time_until(cluster, lambda: not serving(cluster, 0), 1_500 + STEP_MS)
     time_until(cluster, lambda: bool(serving(cluster, 0)), BOUND_MS - stopped_ms)
@@ -246,3 +250,101 @@ def test_a_rebooted_machine_is_recognized_before_tcp_resends(seed: int) -> None:
     cluster.start(1)
     time_until(cluster, lambda: cluster.core(1).ok, 300)
     assert not logged(cluster, "at another address")
+
+
+@pytest.mark.parametrize("shape", [(6, 1), (3, 2, (1, 2, 3))], ids=["six", "one-shard"])
+def test_a_primary_serves_on_after_stalls_during_and_after_its_replicas_death(shape: tuple) -> None:
+    cluster = formed(0, *shape)
+    cluster.pause(1, 3_000)
+    cluster.crash(4 if shape[0] == 6 else 2)
+    cluster.advance(4_000)
+    for stall_ms in (700, 2_000, 9_000):
+        cluster.pause(1, stall_ms)
+        cluster.pause(3, stall_ms + 300)
+        cluster.advance(stall_ms + 1_000)
+    assert not logged(cluster, "state changed: fail")
+
+
+def test_a_watched_machine_is_silent_only_while_it_is_dark_and_only_for_its_watcher() -> None:
+    cluster = formed(0, 3, 0)
+    member = cluster.core(2).state.members[cluster.core(1).state.me.node_id]
+    cluster.act(2, lambda core, now_ms: core.watch_machine(member, now_ms))
+    for number in (1, 2):
+        cluster.pause(number, 5_000)
+        assert not cluster.advance_until(lambda: member.is_silent, 6_000, 100)
+    cluster.partition([[1]])
+    time_until(cluster, lambda: member.is_silent, 3_000)
+    cluster.advance(4_000)
+    cluster.heal()
+    time_until(cluster, lambda: not member.is_silent, 500)
+    assert not logged(cluster, "possibly failing") + logged(cluster, "state changed: fail")
+
+
+@pytest.mark.parametrize("seed", slow_after(2, range(20)))
+def test_requests_are_held_through_a_short_pause_of_the_network_while_a_member_is_stopped(seed: int) -> None:
+    cluster = formed(seed)
+    primary = cluster.core(1)
+    cluster.pause(5)
+    cluster.partition([[1]])
+    assert cluster.advance_until(lambda: not primary.ok, 1_500 + STEP_MS, STEP_MS)
+    cluster.advance(100)
+    cluster.heal()
+    time_until(cluster, lambda: not primary.holds_requests, 1_000)
+    assert primary.ok
+
+
+def test_a_cut_off_primary_refuses_requests_once_clients_have_waited_for_a_successor() -> None:
+    cluster = formed(0)
+    primary, host = cluster.core(1), cluster[1].life.host
+    host.has_waiting_clients = lambda: False
+    cluster.partition([[1]])
+    cluster.advance(6_000)
+    assert primary.holds_requests
+    del host.has_waiting_clients
+    assert time_until(cluster, lambda: not primary.holds_requests, 1_300) > 1_000
+    assert not primary.ok
+
+
+def test_a_stall_that_outlasts_the_lease_makes_requests_wait_only_for_the_voters_answers() -> None:
+    cluster = formed(0)
+    primary = cluster.core(1)
+    cluster.pause(1)
+    cluster.advance(13_900)
+    life = cluster[1].life
+    assert primary.woke_up(life.now_ms)
+    assert (primary.ok, primary.holds_requests) == (False, True)
+    cluster.resume(1)
+    time_until(cluster, lambda: not primary.holds_requests, 50)
+    assert primary.ok
+
+
+def test_a_nodes_own_stall_does_not_count_against_a_member_that_has_yet_to_answer() -> None:
+    cluster = formed(0)
+    member = cluster.core(2).state.members[cluster.core(1).state.me.node_id]
+    cluster.pause(1, 11_000)
+    assert cluster.advance_until(lambda: bool(member.ping_sent_ms), 8_000)
+    cluster.advance(2_000)
+    cluster.pause(2)
+    cluster.advance(13_500)
+    cluster.core(2).tick(cluster[2].life.now_ms)  # before it reads the answer
+    assert not member.unreachable
+
+
+@pytest.mark.slow
+def test_in_a_large_cluster_stalls_and_a_replicas_death_hold_requests_only_until_the_voters_answer() -> None:
+    cluster = Cluster(1, 36, Settings())
+    cluster.form(1)
+    cluster.advance(9_000)
+    primary = cluster.core(1)
+    for stall_ms in (9_000, 6_000, 9_000, 3_000):
+        cluster.pause(1)
+        if stall_ms == 3_000:
+            cluster.crash(19)
+        cluster.advance(stall_ms)
+        cluster.resume(1)
+        stopped_ms = 0
+        for _ in range(300):
+            assert primary.ok or primary.holds_requests
+            stopped_ms += STEP_MS * (not primary.ok)
+            cluster.advance(STEP_MS)
+        assert stopped_ms <= 50

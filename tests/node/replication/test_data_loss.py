@@ -79,6 +79,7 @@ def test_a_primary_that_returns_empty_and_without_history_has_lost_its_data(
         (DataPosition(b"other", 500, 6_000), True, Advice.KEEP),  # a new file may have old data
         (DataPosition(NO_HISTORY, 0, 8_000), False, Advice.KEEP),
         (DataPosition(NO_HISTORY, 0, 9_500), False, Advice.FOLLOW),  # written since the primary's start
+        (DataPosition(NO_HISTORY, 0, 2_000), True, Advice.FOLLOW),  # well before its snapshot
     ],
 )
 def test_only_data_that_is_known_to_be_newer_wins(

@@ -151,6 +151,19 @@ def test_a_reply_waits_for_a_lease(leader: Leader, request_: str) -> None:
     assert reply.sent not in (b"", UNCERTAIN_READ)
 
 
+def test_a_leader_that_has_stalled_takes_time_to_renew_its_lease(leader: Leader) -> None:
+    leader.lease(0)
+    read = leader.send("GET k")
+    leader.wait(5000)
+    leader.lease(3_600_000)
+    assert read.sent == NIL
+    leader.lease(0)
+    read = leader.send("GET k")
+    leader.wait(5000)
+    leader.wait(500)
+    assert read.sent == UNCERTAIN_READ
+
+
 def test_commands_without_data_never_wait(leader: Leader) -> None:
     leader.send("SET k v")
     leader.lease(0)

@@ -37,7 +37,10 @@ class Network:
 
     def at(self, machine: int) -> list[str]:
         """What to put before a command that is to run there."""
-        return [] if machine == CLIENT else ["nsenter", f"--net=/proc/{self._holders[machine].pid}/ns/net"]
+        return [] if machine == CLIENT else ["nsenter", f"--net={self.namespace(machine)}"]
+
+    def namespace(self, machine: int) -> str:
+        return f"/proc/{self._holders[machine].pid}/ns/net"
 
     def unplug(self, machines: Iterable[int]) -> None:
         self._ip({CLIENT: [f"link set port{each} nomaster" for each in machines]})
