@@ -1,7 +1,7 @@
 """See client.pyx."""
 
 from cpython.object cimport PyObject
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint64_t
 
 from node.base.clock cimport Clock
 from node.base.counters cimport Counters
@@ -99,6 +99,7 @@ cdef class Client:
     cdef public ReplyMode reply_mode
     cdef public bint readonly, asking, follows_redirects, imports, no_evict, no_touch
     cdef Transaction* transaction  # or NULL
+    cdef bint has_written  # since its output was last empty: see node.client.pacing
     cdef bint holds_reply  # the reply that ends the block belongs to a write in the durable mode
     cdef DataAccess blocked_access  # this and the next three: see node.dispatch.holding
     cdef int blocked_slot
@@ -148,15 +149,17 @@ cdef class Client:
     cdef HeldOutput held
     cdef Buffer pending_pushes  # they follow the running command's reply
     cdef list on_sent  # or None
-    cdef list paused_links  # that wait for it to read its replies (node.proxy.forwarding.link); or None
+    cdef list paused_links  # that wait for it to read its replies (node.client.pacing); or None
     cdef bint is_scheduled  # it is in one of its worker's queues of clients to flush
     cdef bint is_paced, has_overflowed
     cdef int64_t soft_limit_since_ms
+    cdef uint64_t checked_bytes  # had been sent when its output limit was last checked
 
     cdef void write(self, const char* data, size_t size) noexcept nogil
     cdef size_t take_replies(self, const char* data, size_t size) except? 0 nogil
     cdef void schedule(self) noexcept nogil
     cdef void push_bytes(self, const char* data, size_t size) noexcept nogil
+    cdef void refuse_reply(self, const char* reply, size_t size) noexcept with gil
     cdef bint admits_reply(self) noexcept nogil
     cdef bint admits_answer(self, size_t size, bint is_error) noexcept nogil
     cdef void answer(self, const char* reply, size_t size) noexcept nogil
@@ -182,6 +185,10 @@ cdef class Client:
 
     cdef inline bint is_holding(self) noexcept nogil:
         return self.held.writes.size != 0
+
+    cdef inline void review_writes(self) noexcept nogil:
+        """Call between requests. Forgets its writes if all replies have left."""
+        self.has_written = self.has_written and (self.unsent_bytes() or self.is_holding())
 
     cdef inline Output* open_output(self) noexcept nogil:
         """Where the replies of a client that is connected are appended."""

@@ -54,6 +54,7 @@ class Client:
     is_link: bool
     origin_id: int
     is_awaiting: bool
+    is_owed: bool
     proxy: Any
     plain_password: bytes | None
     secret: bytes | None

@@ -9,6 +9,8 @@ not land in the middle of a reply, so one for a client whose command is running 
 is complete. Other pushes are sent after all the turn's replies, so that even very many delay no reply.
 They wait behind held replies, except for that of a command that is blocked at another node.
 
+A replica's output is the replication stream. It gets no pushes, and a request that has a reply closes its link.
+
 Clients are *borrowed* (`node.base.borrowed`) wherever C keeps one. A client leaves its topics when it is removed,
 and the event loop keeps it until it is in none of its queues.
 
@@ -194,6 +196,11 @@ cdef class Client:
         return self.is_holding()
 
     @property
+    def is_owed(self):
+        """Whether the reply to a write may be among those that it has yet to get: see `node.client.pacing`."""
+        return self.has_written and (self.unsent_bytes() != 0 or self.is_holding())
+
+    @property
     def in_transaction(self):
         return self.transaction != NULL
 
@@ -318,13 +325,15 @@ cdef class Client:
     cdef void push_bytes(self, const char* data, size_t size) noexcept nogil:
         """Queues a push. Never closes the connection, because the caller is looping over clients."""
         assert_node_locked()
-        if not self.is_connected or self.has_overflowed:
+        if not self.is_connected or self.has_overflowed or self.is_replica:
             return
         if is_parallel:
             self.alert_worker()
         if self.depth and (size <= UNREAD_BYTES or can_allocate(2 * size)):
             append(&self.pending_pushes, data, size)
             return
+        if not self.depth:
+            self.review_writes()
         if self.depth or not _has_memory(self, size):
             self.has_overflowed = True
         elif not self.is_holding():
@@ -342,6 +351,12 @@ cdef class Client:
             self.has_overflowed = True
             self.proceed()
 
+    cdef void refuse_reply(self, const char* reply, size_t size) noexcept with gil:
+        """Closes the link of a replica, which would take the reply for a part of the stream."""
+        if self.is_connected and not self.closing:
+            self.main_loop.server.replica_answered(self, reply[:min(size, <size_t> SHORT_OUTPUT_BYTES)])
+            self.close_after_reply()  # not at once: the caller may be looping over clients
+
     cdef bint admits_reply(self) noexcept nogil:
         """Whether CLIENT REPLY lets the current request's reply through. Advances the SKIP state."""
         if self.reply_mode == ON:
@@ -358,6 +373,9 @@ cdef class Client:
         cdef DataAccess access = self.blocked_access if is_guarded else NO_ACCESS
         self.holds_reply, self.blocked_access = False, NO_ACCESS
         if not self.admits_reply():
+            return False
+        if self.is_replica:
+            self.refuse_reply(b"", 0)
             return False
         if is_held or access == WRITES:
             self.hold_write(0, size, is_error and not is_guarded)
@@ -458,6 +476,8 @@ cdef class Client:
         cdef bint has_output = self.unsent_bytes() or self.behind_bytes or self.is_holding()
         if not has_output:
             self.soft_limit_since_ms = 0
+        elif self.checked_bytes != self.output.consumed and self.has_written:  # reading slowly is not being idle
+            self.checked_bytes, self.last_seen_ms = self.output.consumed, self.main_loop.clock.steady()
         if self.is_connected and (self.has_overflowed or (has_output and not self.is_link and self.is_over_output_limit())):
             with gil:
                 self.main_loop.server.output_limit_exceeded(self)

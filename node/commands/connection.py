@@ -23,6 +23,7 @@ from node.registry.args import integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, Trait, command
 from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple
 from node.resp.encode import integer as number
+from node.scripting.service import Scripting
 
 _CONNECTION_FLAGS = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY
 _CATEGORIES = ("connection",)
@@ -47,8 +48,8 @@ def quit_(client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"RESET", arity=1, group="connection", since="6.2.0", flags=_CONNECTION_FLAGS, categories=_CATEGORIES,
-    complexity="O(1)", needs=(Acl, Config, PubSub, Monitors, Tracking, Fieldsets), route=Route.SESSION,
-    traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS,
+    complexity="O(1)", needs=(Acl, Config, PubSub, Monitors, Tracking, Fieldsets, Scripting),
+    route=Route.SESSION, traits=Trait.NOT_QUEUED | Trait.FOR_SUBSCRIBERS,
 )  # fmt: skip
 def reset(
     acl: Acl,
@@ -57,6 +58,7 @@ def reset(
     monitors: Monitors,
     tracking: Tracking,
     fieldsets: Fieldsets,
+    scripting: Scripting,
     client: Client,
     _argv: list[bytes],
 ) -> bytes:
@@ -68,6 +70,7 @@ def reset(
     monitors.remove(client)
     tracking.disable(client)
     fieldsets.discard_all(client)
+    scripting.confined.discard(client)
     client.db = client.databases[0]
     client.speak(RESP2)
     client.name = b""

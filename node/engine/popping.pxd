@@ -14,3 +14,8 @@ cdef struct Wanted:
 cdef bint read_positive_count(Request request, int arg, int64_t* count) noexcept nogil
 cdef bint read_final_count(Request request, int arg, int64_t* count) noexcept nogil
 cdef bint read_wanted(Request request, int numkeys_at, const char* start, const char* end, Wanted* wanted) noexcept nogil
+
+
+cdef inline bint is_refused(Request request) noexcept nogil:
+    """Whether a pop must leave its elements, because the reply with them is cut. A replica does as its primary did."""
+    return request.is_cut and not request.from_primary

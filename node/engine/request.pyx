@@ -9,7 +9,7 @@ A handler that refuses a request has changed nothing.
 
 A reply can be far larger than the request and the data: `MGET k k k …`. When there is no memory for it, or it
 passes the client's output limit, it is cut: what does not fit its buffer is not written. The handler runs to
-its end, and `run` replaces the reply with an error. Only a handler that reads its own reply checks `is_cut`.
+its end, and `run` replaces the reply with an error. Only a pop, or a handler that reads its own reply, checks `is_cut`.
 """
 
 cimport cython

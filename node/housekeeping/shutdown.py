@@ -1,8 +1,9 @@
 """Shutdown: requesting it, waiting for replicas, saving, and aborting it.
 
 A shutdown is requested by a signal or by SHUTDOWN. Unless it is immediate, it first drains the proxy ports,
-and then pauses writes and waits for lagging replicas, for at most `shutdown-timeout` seconds; SHUTDOWN ABORT
-can cancel it meanwhile. Then the data set is saved, if required. If that fails, the node keeps serving,
+and gives clients half of `shutdown-timeout` to read the replies to their writes, while it serves on. Then it
+pauses writes, and waits for lagging replicas and for later replies, for at most `shutdown-timeout`. SHUTDOWN
+ABORT can cancel it meanwhile. Then the data set is saved, if required. If that fails, the node keeps serving,
 unless the shutdown is forced.
 
 An initial append-only file, as after a full sync, holds nothing until it is written, so the shutdown waits
@@ -18,7 +19,9 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import trio
 
+from gossip.core import Core
 from node.base.integers import INT64_MAX
+from node.client.pacing import would_lose_replies
 from node.config.table import SHUTDOWN_TIMEOUT
 from node.context import NodeContext
 from node.persistence.aof.service import Aof
@@ -29,6 +32,7 @@ from node.replication.service import Replication
 if TYPE_CHECKING:
     from node.cluster.service import Cluster
 
+_READERS = "clients to read their replies"
 _POLL_S = 0.02
 _REASON = "shutdown"
 FAILED = "Errors trying to shut down the server. Check the logs for more information."
@@ -124,7 +128,7 @@ class ShutdownManager:
                 self.on_failure.append(self.proxy.resume)
                 await self.proxy.drain()
             await self._wait_for_first_file(aborted)  # after the drain, in which a full sync may end
-            await self._wait_for_replicas(aborted)
+            await self._wait_for_readers(aborted)
             if not aborted.is_set() and self._prepare():
                 return
 
@@ -174,16 +178,32 @@ class ShutdownManager:
             with trio.move_on_after(_POLL_S):
                 await aborted.wait()
 
-    async def _wait_for_replicas(self, aborted: trio.Event) -> None:
+    async def _wait_for_readers(self, aborted: trio.Event) -> None:
         timeout_s = self._config[SHUTDOWN_TIMEOUT]
-        if aborted.is_set() or self._options.now or not timeout_s or not self._replication.lagging():
+        if aborted.is_set() or self._options.now or not timeout_s:
             return
-        self._log.notice("Waiting for replicas before shutting down.")
-        self._pause_writes()
-        with trio.move_on_after(timeout_s):
-            while self._replication.lagging() and not aborted.is_set():
-                with trio.move_on_after(_POLL_S):
-                    await aborted.wait()
+        slow = set(filter(would_lose_replies, self._clients))
+
+        def has_slow() -> bool:
+            slow.difference_update([each for each in slow if not would_lose_replies(each)])
+            return bool(slow)
+
+        def awaited() -> str | None:
+            if self._replication.lagging():
+                return "replicas"
+            return (
+                _READERS
+                if any(would_lose_replies(each) for each in self._clients if each not in slow)
+                else None
+            )
+
+        if slow:  # they may never read, and must not stop the writes of others
+            self._log.notice(f"Waiting for {_READERS} before shutting down.")
+            await _wait_while(has_slow, timeout_s / 2, aborted)
+        if not aborted.is_set() and (what := awaited()):
+            self._log.notice(f"Waiting for {what} before shutting down.")
+            self._pause_writes()
+            await _wait_while(awaited, timeout_s, aborted)
 
     def _pause_writes(self) -> None:
         self._clients.pause(_REASON, INT64_MAX, all_commands=False)
@@ -202,6 +222,8 @@ class ShutdownManager:
                 self._give_up()
                 return False
         self._prepared = True
+        if self._cluster is not None:
+            self._cluster.order(Core.stopping)
         if self._options.failover and self._is_voting():
             self._replication.hand_over()
         return True
@@ -212,3 +234,10 @@ class ShutdownManager:
         failed, self.on_failure = self.on_failure, []
         for notify in failed:
             notify()
+
+
+async def _wait_while(condition: Callable[[], object], timeout_s: float, aborted: trio.Event) -> None:
+    with trio.move_on_after(timeout_s):
+        while condition() and not aborted.is_set():
+            with trio.move_on_after(_POLL_S):
+                await aborted.wait()

@@ -37,6 +37,7 @@ cdef enum:
     BIO_CTRL_INFO = 3
     SSL_ERROR_WANT_READ = 2
     SSL_ERROR_ZERO_RETURN = 6
+    TLSEXT_NAMETYPE_HOST_NAME = 0
 
 
 ctypedef int (*Read)(void* owner, void* data, int size) noexcept nogil
@@ -44,6 +45,7 @@ ctypedef int (*Write)(void* owner, const void* data, int size) noexcept nogil
 ctypedef int (*GetError)(const void* ssl, int result) noexcept nogil
 ctypedef void* (*GetBuffer)(const void* ssl) noexcept nogil
 ctypedef void* (*GetData)(const void* ssl, int index) noexcept nogil
+ctypedef const char* (*GetName)(const void* ssl, int kind) noexcept nogil
 ctypedef long (*Control)(void* buffer, int command, long number, void* result) noexcept nogil
 ctypedef void (*ClearErrors)() noexcept nogil
 
@@ -52,6 +54,7 @@ cdef Write SSL_write, BIO_write
 cdef GetError SSL_get_error
 cdef GetBuffer SSL_get_rbio, SSL_get_wbio
 cdef GetData SSL_get_ex_data
+cdef GetName SSL_get_servername
 cdef Control BIO_ctrl
 cdef ClearErrors ERR_clear_error
 
@@ -62,7 +65,7 @@ cdef bint _is_found = False
 cdef bint _find() except -1:
     """Looks up the OpenSSL functions once; True if all are available."""
     global _is_looked_for, _is_found
-    global SSL_read, SSL_write, SSL_get_error, SSL_get_rbio, SSL_get_wbio, SSL_get_ex_data
+    global SSL_read, SSL_write, SSL_get_error, SSL_get_rbio, SSL_get_wbio, SSL_get_ex_data, SSL_get_servername
     global BIO_read, BIO_write, BIO_ctrl, ERR_clear_error
     cdef void* library
     cdef bytes path
@@ -80,6 +83,7 @@ cdef bint _find() except -1:
     SSL_get_rbio = <GetBuffer> dlsym(library, "SSL_get_rbio")
     SSL_get_wbio = <GetBuffer> dlsym(library, "SSL_get_wbio")
     SSL_get_ex_data = <GetData> dlsym(library, "SSL_get_ex_data")
+    SSL_get_servername = <GetName> dlsym(library, "SSL_get_servername")
     BIO_read = <Read> dlsym(library, "BIO_read")
     BIO_write = <Write> dlsym(library, "BIO_write")
     BIO_ctrl = <Control> dlsym(library, "BIO_ctrl")
@@ -87,7 +91,7 @@ cdef bint _find() except -1:
     _is_found = (
         SSL_read != NULL and SSL_write != NULL and SSL_get_error != NULL and SSL_get_rbio != NULL
         and SSL_get_wbio != NULL and SSL_get_ex_data != NULL and BIO_read != NULL and BIO_write != NULL
-        and BIO_ctrl != NULL and ERR_clear_error != NULL
+        and BIO_ctrl != NULL and ERR_clear_error != NULL and SSL_get_servername != NULL
     )
     return _is_found
 
@@ -114,6 +118,12 @@ cdef class SslHandle:
     def is_direct(self) -> bool:
         """Whether OpenSSL can be called directly."""
         return self.ssl != NULL
+
+    @property
+    def server_name(self) -> bytes:
+        """The name that the client gave in its handshake (SNI); empty if none is known."""
+        cdef const char* name = SSL_get_servername(self.ssl, TLSEXT_NAMETYPE_HOST_NAME) if self.ssl != NULL else NULL
+        return b"" if name == NULL else <bytes> name
 
 
 cdef ssize_t receive(void* ssl, int fd, char* data, size_t capacity) noexcept nogil:

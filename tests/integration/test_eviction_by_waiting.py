@@ -1,4 +1,4 @@
-"""Reads that wait for another node evict no keys, nor do their replies."""
+"""Requests that wait for another node evict no keys, nor do their replies."""
 
 from __future__ import annotations
 
@@ -43,17 +43,24 @@ def connect_to_proxy(client: Redis) -> socket.socket:
 @pytest.mark.parametrize(
     ("count", "requests"),
     [
-        (1, b"DEL a\r\n" + b"GET c\r\n" * 300),
+        (1, b"DEL a\r\n" + command([b"HDEL", b"c", bytes(10_000)]) * 300),
         (1, command([b"HDEL", b"a", bytes(10_000)]) * 300),
         (16, b"DEL a\r\n" * 1000),
         (1, b"DEL a\r\n" + command([b"EXISTS", *[b"%0100d" % number for number in range(30_000)]])),
         (1, b"DEL a c\r\n" + command([b"EVAL_RO", b"return 1", b"1", b"a", bytes(3 << 20)])),
         (1, b"DEL a c\r\n" + command([b"SET", b"a", bytes(3 << 20)])),
     ],
-    ids=["short replies", "short requests", "many requests", "stalled request", "script", "write"],
+    ids=[
+        "requests for another shard",
+        "short requests",
+        "many requests",
+        "stalled request",
+        "script",
+        "write",
+    ],
 )
 def test_behind_a_slow_shard(cluster: Cluster, count: int, requests: bytes) -> None:
-    cluster.primary_of("c").call("SET", "c", bytes(10_000))
+    cluster.primary_of("c").call("SET", "c", 1)
     with Redis(port=cluster.primary_of("b").port, socket_timeout=60) as client, ExitStack() as stack:
         readers = [stack.enter_context(connect_to_proxy(client)) for _ in range(count)]
         client.set("b", 1)

@@ -146,6 +146,12 @@ def test_a_script_returns_one_string_too_often(call):
     assert _error(call("EVAL", script, 0)) == "ERR not enough memory"
 
 
+def test_a_pop_takes_nothing_if_its_reply_does_not_fit(call):
+    pops = [("LPOP", "big element"), ("RPOP", "big element", 1), ("BLPOP", "big element", 0)]
+    for request in [*pops, ("ZPOPMIN", "big zset", 60), ("ZMPOP", 1, "big zset", "MAX", "COUNT", 60)]:
+        assert _error(call(*request)).startswith("OOM the reply is too large")
+
+
 def test_a_write_says_that_it_was_executed(call):
     reply = call("HGETEX", "hash", "EX", 5000, "FIELDS", 1000, *["f"] * 1000)
     assert _error(reply) == "OOM the command was executed, but its reply is too large"

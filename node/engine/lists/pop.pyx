@@ -20,7 +20,7 @@ from node.engine.lists.value cimport (
     Cursor, big_list, drop_ends, item_before, list_length, next_item, open_cursor, push_items, shrink,
 )
 from node.engine.core.numbers cimport parse_integer, write_integer
-from node.engine.popping cimport Wanted, read_positive_count, read_wanted
+from node.engine.popping cimport Wanted, is_refused, read_positive_count, read_wanted
 from node.engine.request cimport BULK_FRAME_BYTES, FOUND, MISSING, FAILED, Key, Request
 from node.engine.rewriting cimport PROPAGATED_COPIES
 
@@ -41,12 +41,13 @@ cdef Item _end_item(const char* record, bint left) noexcept nogil:
     return item
 
 
-cdef size_t _take_one(Request request, Key* key, bint left) noexcept nogil:
-    """Pops the first or last element and replies with it; returns its size."""
+cdef void _take_one(Request request, Key* key, bint left) noexcept nogil:
+    """Pops the first or last element and replies with it."""
     cdef Item item = _end_item(key.record, left)
     request.reply_bulk(item.text, item.size)
-    drop_ends(key, &request.db.small, left, not left)
-    return item.size
+    if not is_refused(request):
+        drop_ends(key, &request.db.small, left, not left)
+        _taken(request, key, left)
 
 
 cdef void _taken(Request request, Key* key, bint left) noexcept nogil:
@@ -62,8 +63,9 @@ cdef void _take(Request request, Key* key, bint left, int64_t count) noexcept no
     open_cursor(&cursor, key.record, 0 if left else list_length(key.record), count)
     while next_item(&cursor, &item) if left else item_before(&cursor, &item):
         request.reply_bulk(item.text, item.size)
-    drop_ends(key, &request.db.small, count if left else 0, 0 if left else count)
-    _taken(request, key, left)
+    if not is_refused(request):
+        drop_ends(key, &request.db.small, count if left else 0, 0 if left else count)
+        _taken(request, key, left)
 
 
 cdef void _rewrite_pop(Request request, Key* key, bint left, int64_t count) noexcept nogil:
@@ -94,7 +96,6 @@ cdef int _pop(Request request, bint left) noexcept nogil:
         return request.reply_null() if request.argc == 2 else request.reply_null_array()
     if request.argc == 2:
         _take_one(request, &key, left)
-        _taken(request, &key, left)
     elif count:
         _take(request, &key, left, min(count, <int64_t> list_length(key.record)))
     else:
@@ -168,7 +169,6 @@ cdef int _pop_or_wait(Request request, bint left) noexcept nogil:
             request.reply(b"*2\r\n", 4)
             request.reply_bulk(key.name, key.size)
             _take_one(request, &key, left)
-            _taken(request, &key, left)
             _rewrite_pop(request, &key, left, 0)
             return 0
     request.waits = True
@@ -207,8 +207,10 @@ cdef bint _move(Request request, bint from_left, bint to_left) noexcept nogil:
         create_list(request, &target)
         request.find(&source, 1)  # its entry may have moved
     is_same = source.entry == target.entry
-    size = _take_one(request, &target if is_same else &source, from_left)
-    text = request.out + request.out_bytes - size - 2  # in the reply
+    item = _end_item(source.record, from_left)
+    request.reply_bulk(item.text, item.size)
+    drop_ends(&target if is_same else &source, &request.db.small, from_left, not from_left)
+    text, size = request.out + request.out_bytes - item.size - 2, item.size  # in the reply
     push_items(&target, &request.db.small, &text, &size, 1, to_left)
     if is_same:  # Redis checks the source's encoding after the push
         shrink(&target, &request.db.small)

@@ -16,6 +16,7 @@ from node.engine.keys.removal cimport rewrite_lazy_removal
 from node.engine.core.long_doubles cimport LONG_DOUBLE_BYTES_MAX, is_finite, parse_long_double, write_long_double
 from node.engine.core.numbers cimport parse_integer, write_integer
 from node.engine.core.records cimport INTEGER, KIND, TIMED, expiry_of, integer_of
+from node.engine.popping cimport is_refused
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.strings.options cimport (
     EX, IFEQ, KEEPTTL, NONE, NX, PERSIST, PX, Options, comparison, is_met, read_expiry, read_options, reply_digest,
@@ -169,7 +170,7 @@ cdef int getdel(Request request) noexcept nogil:
     if found == FAILED:
         return 0
     _reply_old(request, found, &text)
-    if found == FOUND:
+    if found == FOUND and not is_refused(request):
         _delete(request, &key)
     return 0
 

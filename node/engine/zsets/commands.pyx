@@ -18,7 +18,7 @@ from node.engine.core.doubles cimport DOUBLE_BYTES_MAX, write_double
 from node.engine.core.memory cimport allocate, free
 from node.engine.core.numbers cimport is_integral, parse_integer, write_integer
 from node.engine.core.random cimport below
-from node.engine.popping cimport Wanted, read_wanted
+from node.engine.popping cimport Wanted, is_refused, read_wanted
 from node.engine.core.records cimport double_of, is_big, key_bytes, key_of
 from node.engine.request cimport FOUND, MISSING, FAILED, Key, Request
 from node.engine.scan cimport Records, Scan, begin_scan, is_wanted, read_cursor
@@ -424,6 +424,8 @@ cdef void _take(Request request, Key* key, bint least, int64_t count, int form) 
     span.start = 0 if least else size - count
     span.stop = span.start + count
     reply_span(request, key.record, span, not least, form)
+    if is_refused(request):
+        return
     remove_span(key, span)
     request.changed(key, c"z", b"zpopmin" if least else b"zpopmax")
     drop_if_empty(request, key)
@@ -463,6 +465,8 @@ cdef void _take_one(Request request, Key* key, bint least) noexcept nogil:
         request.reply(b"*2\r\n", 4)
     request.reply_bulk(member.text, member.size)
     request.reply_double(member.score)
+    if is_refused(request):
+        return
     remove_span(key, span)
     request.changed(key, c"z", b"zpopmin" if least else b"zpopmax")
     drop_if_empty(request, key)

@@ -65,9 +65,10 @@ def test_idle_time_and_last_command_of_others(listed, new_client, advance):
     ("attribute", "letter"),
     [("is_replica", "S"), ("from_primary", "M"), ("readonly", "r"), ("no_evict", "e"), ("no_touch", "T")],
 )
-def test_flags(client, attribute, letter):
-    setattr(client.server_side, attribute, True)
-    assert _fields(client.call("CLIENT", "INFO")[:-1])["flags"] == letter
+def test_flags(client, new_client, attribute, letter):
+    other = new_client().server_side
+    setattr(other, attribute, True)
+    assert _fields(client.call("CLIENT", "LIST", "ID", other.id)[:-1])["flags"] == letter
 
 
 def test_list_by_type_and_id(listed, client, new_client):

@@ -119,9 +119,10 @@ def test_reset_makes_the_connection_new(client):
         assert field in line
 
 
-def test_reset_is_refused_to_replicas(client):
+def test_reset_closes_the_link_of_a_replica(client):
     client.server_side.is_replica = True
-    assert client.error("RESET") == "ERR can only reset normal client connections"
+    assert client.raw("RESET") is None
+    assert client.transport.closed
 
 
 def test_quit_closes_after_its_reply_and_serves_nothing_behind_it(node, client):

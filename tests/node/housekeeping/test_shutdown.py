@@ -49,7 +49,7 @@ def lifecycle(services):
         lagging=lambda: list(services.lagging),
         hand_over=lambda: services.handed_over.append(services.lagging.copy()),
     )
-    cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=services)))
+    cluster = SimpleNamespace(core=SimpleNamespace(state=SimpleNamespace(me=services)), order=lambda _: None)
     loading = LoadProgress(ServerState())
     return ShutdownManager(
         services.context,
