@@ -51,6 +51,8 @@ x-node: &node
     - hostname
     - --cluster-announce-hostname
     - ${SHOAL_ANNOUNCE:-127.0.0.1}
+    - --cluster-announce-proxy-endpoint
+    - ${SHOAL_ANNOUNCE:-127.0.0.1}:${SHOAL_PROXY_PORT:-7379}
     - --cluster-inside-networks
     - ${SHOAL_NET:-172.30.77}.128/25
     - 127.0.0.1/32

@@ -181,7 +181,7 @@ spec:
             - 80%
             - --client-output-buffer-limit
             - replica 96mb 64mb 60
-            # Of maxmemory. When clients' buffers exceed it, the largest client is disconnected.
+            # Of maxmemory. When clients' buffers exceed it, the largest client waits or is disconnected.
             - --maxmemory-clients
             - 25%
             - --protected-mode

@@ -17,6 +17,7 @@ MACHINE_TIMEOUT_MS_MIN = 1500  # a keepalive period, and time for a few connecti
 
 # The characters that Redis refuses, plus blanks and commas, which make it write an unreadable nodes.conf.
 _NOT_IN_NODE_NAMES = re.compile(r"[!#$%&()*+:;<>?@\[\]^{|}~,\s\x00-\x1f\x7f]")
+_ENDPOINT = re.compile(r"((?P<host>[\w.-]*)|\[(?P<ipv6>[\w:.%-]+)\])(:(?P<port>\d{1,5}))?", re.ASCII)
 
 
 def file_name(directive: str, thing: str = "filename") -> Callable[[str], None]:
@@ -37,6 +38,18 @@ def hostname(value: str) -> None:
         raise ConfigError(f"Hostnames must be less than {HOSTNAME_LIMIT} characters")
     if not re.fullmatch(r"[A-Za-z0-9.-]*", value):
         raise ConfigError("Hostnames may only contain alphanumeric characters, hyphens or dots")
+
+
+def split_endpoint(value: str) -> tuple[str, int]:
+    """The parts of `host:port` or `[IPv6]:port`. Either may be missing, and is then empty or 0."""
+    parts = _ENDPOINT.fullmatch(value)
+    if parts is None or int(parts["port"] or 0) > 65535:
+        raise ConfigError("Give a host and an optional port, as in db.example.com:7379 or [fd00::1]:7379")
+    return parts["host"] or parts["ipv6"] or "", int(parts["port"] or 0)
+
+
+def endpoint(value: str) -> None:
+    split_endpoint(value)
 
 
 def node_name(value: str) -> None:

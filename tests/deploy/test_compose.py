@@ -165,11 +165,13 @@ def test_variables_open_the_cluster_to_other_machines(compose_with: Callable[...
         "SHOAL_BIND": "0.0.0.0",
         "SHOAL_PASSWORD": "two words",
         "SHOAL_NET": "10.9.8",
+        "SHOAL_PROXY_PORT": "6380",
     }
     compose = compose_with(variables)
     for service in compose.nodes.values():
         config = compose.config(service)
         assert config[directives.CLUSTER_ANNOUNCE_HOSTNAME] == "shoal.example.org"
+        assert config[directives.CLUSTER_ANNOUNCE_PROXY_ENDPOINT] == "shoal.example.org:6380"
         assert config[directives.REQUIREPASS] == config[directives.MASTERAUTH] == b"two words"
         assert service["environment"]["SHOAL_PASSWORD"] == "two words"
         assert service["ports"][0].startswith("0.0.0.0:")

@@ -29,6 +29,7 @@ CONSTRAINTS = ("--constraint", ROOT / "constraints.txt")
 SO = sysconfig.get_config_var("EXT_SUFFIX")
 PACKAGES = ("celery==5.7.0", "django==5.2.20", "redis", "rq==3.1.0")
 NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0", "redis@6.4.0")
+IOVALKEY = "iovalkey@0.4.0"
 SEARCH_PACKAGES = {  # by file of scenarios; they need different releases of RedisVL
     "search_scenarios.py": (
         "redisvl==0.30.0", "redis==8.2.1", "redis-om==1.2.0", "langchain-core==1.9.6",
@@ -263,6 +264,14 @@ def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path:
     )
     assert "6 passed" in run(scratch / "pytest", "scenarios.py", cwd=project)
     assert "8 passed" in run(scratch / "pytest", "command_scenarios.py", cwd=project)
+
+
+@pytest.mark.slow
+@pytest.mark.needs("node", "npm", "php", "ruby")
+def test_cluster_clients_of_other_languages_use_a_proxy_port(scratch: Path, tmp_path: Path) -> None:
+    scenarios = shutil.copy(WHEEL_SCENARIOS.with_name("cluster_client_scenarios.py"), tmp_path)
+    run("npm", "install", "--prefix", tmp_path, "--ignore-scripts", "--no-audit", IOVALKEY, cwd=tmp_path)
+    assert "6 passed" in run(scratch / "pytest", scenarios, cwd=tmp_path)
 
 
 @pytest.mark.slow

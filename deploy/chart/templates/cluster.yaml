@@ -141,7 +141,7 @@ spec:
             - {{ ternary 80 (div (mul 100 (sub $mi (add 160 $buffer))) $mi) (ge $mi 1024) }}%
             - --client-output-buffer-limit
             - replica {{ $buffer }}mb {{ div $mi 16 }}mb 60
-            # Of maxmemory. When clients' buffers exceed it, the largest client is disconnected.
+            # Of maxmemory. When clients' buffers exceed it, the largest client waits or is disconnected.
             - --maxmemory-clients
             - 25%
             - --protected-mode

@@ -145,6 +145,11 @@ CLUSTER_ANNOUNCE_TLS_PORT = integer(
 CLUSTER_ANNOUNCE_HOSTNAME = optional(
     "cluster-announce-hostname", "Host name announced to the cluster.", checks.hostname
 )
+CLUSTER_ANNOUNCE_PROXY_ENDPOINT = optional(
+    "cluster-announce-proxy-endpoint",
+    "Where cluster clients reach the proxy port, as HOST, HOST:PORT or :PORT (Shoal's own).",
+    checks.endpoint,
+)
 CLUSTER_ANNOUNCE_HUMAN_NODENAME = optional(
     "cluster-announce-human-nodename", "Human-readable node name for logs.", checks.node_name
 )

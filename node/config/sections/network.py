@@ -48,5 +48,5 @@ PROTO_MAX_BULK_LEN = memory("proto-max-bulk-len", 512 * MB, "Longest argument of
 MAXMEMORY_CLIENTS = memory_or_percent(
     "maxmemory-clients",
     0,
-    "Memory of all clients' buffers together, beyond which the largest is disconnected; 0: what is free.",
+    "Memory of all clients' buffers, beyond which the largest waits or is disconnected; 0: what is free.",
 )

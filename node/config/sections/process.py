@@ -64,7 +64,7 @@ OOM_SCORE_ADJ_VALUES = special(
     (0, 200, 800),
     "Scores of a primary, a replica and the script debugger's child process.",
 )
-SHUTDOWN_TIMEOUT = integer("shutdown-timeout", 10, "Seconds a shutdown waits for lagging replicas.")
+SHUTDOWN_TIMEOUT = integer("shutdown-timeout", 10, "Seconds a shutdown waits for replicas and readers.")
 SHUTDOWN_ON_SIGINT = special(
     "shutdown-on-sigint", ShutdownFlags(), frozenset(), "How the node shuts down on SIGINT."
 )

@@ -66,7 +66,7 @@ ARGUMENTS = {
     "FT.DROPINDEX": "index",
     **dict.fromkeys(("SCRIPT|FLUSH", "FUNCTION|FLUSH", "FLUSHDB", "FLUSHALL"), ""),
 }
-FOR_CLUSTER_CLIENTS = {"CLUSTER|SLOTS", "READONLY", "READWRITE"}
+FOR_CLUSTER_CLIENTS = {"CLUSTER|INFO", "CLUSTER|SHARDS", "CLUSTER|SLOTS", "READONLY", "READWRITE"}
 UNORDERED = {"KEYS", "TS.QUERYINDEX", "TS.MGET", "TS.MRANGE", "TS.MREVRANGE"}
 # Two single servers would differ too, so only the types of the replies are compared.
 OF_ONE_SERVER = (
