@@ -235,7 +235,10 @@ cdef class Call(Request):
         cdef size_t index, sent = 0, count = run_count(&self._shared)
         if not self.out_bytes:
             return 0
-        if may_send and self.reply_end() >= DIRECT_BYTES and self.client.is_connected:
+        if self.client.is_replica:
+            self.client.refuse_reply(self.out, self.out_bytes)
+            count = 0
+        elif may_send and self.reply_end() >= DIRECT_BYTES and self.client.is_connected:
             for index in range(min(count, <size_t> DIRECT_PARTS_MAX)):
                 run = self._run(index)
                 parts[index] = iovec(<void*> run.start, run.size)

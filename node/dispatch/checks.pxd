@@ -21,6 +21,7 @@ cpdef enum SlotMark:  # in `Client.served`; 0: node.cluster.routing decides
 
 cdef class Forwarder:
     cdef int admit(self, Call call) except -1 nogil
+    cdef int send_unsent(self) except -1 nogil
 
 
 cdef class Checks:

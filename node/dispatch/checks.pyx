@@ -24,7 +24,7 @@ from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction
 from node.dispatch.fieldsets cimport attach_fields, import_hash
 from node.dispatch.memory_limit cimport RESTORES, adds_data, incoming_bytes, is_eviction_due, may_evict, set_eviction_due
-from node.dispatch.reservations cimport reserves_for_writing
+from node.dispatch.reservations cimport is_for_batch, reserves_for_writing
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.buffer cimport append
 from node.engine.core.memory cimport counted_bytes
@@ -69,6 +69,10 @@ cdef class Forwarder:
 
     cdef int admit(self, Call call) except -1 nogil:
         """ADMITTED if this node serves the request."""
+        raise NotImplementedError
+
+    cdef int send_unsent(self) except -1 nogil:
+        """Follows the last request that has been received."""
         raise NotImplementedError
 
 
@@ -134,6 +138,8 @@ cdef class Checks:
             with gil:
                 return _reject_with(call, self.deps.busy_text())
 
+        if state & SLOTS_RESERVED and call.client.origin_id and self.reservations.covers(call):
+            state &= SNAPSHOTTING  # all the others wait for its batch
         if state & PAUSED and (state & ALL_PAUSED or flags & MAY_WRITE or state & READS_PAUSED and flags & READONLY):
             if not call.client.is_replica and self._pause(call, flags) == BLOCKED:
                 return BLOCKED
@@ -367,6 +373,8 @@ cdef int _route_proxied(Checks checks, Call call, bint is_exec, bint asking) exc
         if call.command.server_handler == <void*> import_hash and not attach_fields(call):
             return REJECTED
         verdict = (<Forwarder> call.client.proxy).admit(call)
+    elif is_for_batch(call):
+        return checks.reservations.serve_batch(call)
     elif checks.is_clustered and call.command.route != SUBSCRIPTION:  # a relay subscribes to shard channels at every node
         verdict = _route_keys(checks, call, is_exec, asking)
     return _await_counts(checks, call) if may_count and verdict == ADMITTED else verdict

@@ -28,9 +28,10 @@ from node.client.blocks cimport Block
 from node.client.client cimport ON
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_OFFSET
 from node.client.modes cimport NO_SLOT, Transaction
+from node.client.pacing cimport wait_if_behind
 from node.client.queue cimport enqueue, has_items
 from node.dispatch.call cimport NOT_LOCATED, Serve, borrow_command
-from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN
+from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, TAKEN, Forwarder
 from node.dispatch.holding cimport guard_reply, may_write, note_block, note_refusal, note_shown
 from node.dispatch.lock_set cimport GRANTED, STOPPED, record_queued_slots
 from node.dispatch.memory_limit cimport MAY_GROW, RESTORES, check_after_write, incoming_bytes, may_evict, was_postponed
@@ -42,7 +43,7 @@ from node.engine.core.buffer cimport KEPT_BYTES, append, close, exempt_buffer
 from node.engine.core.memory cimport begin_read, counted_bytes, end_read, is_exempt
 from node.engine.core.numbers cimport parse_integer
 from node.engine.request cimport LARGE_BYTES
-from node.registry.command cimport BLOCKING, CLIENT, DENYOOM, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
+from node.registry.command cimport BLOCKING, CLIENT, DENYOOM, EXEC, MAY_REPLICATE, READONLY, SELECT, WRITE, Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, parse, parse_encoded
 from node.workers.exclusion cimport COMMAND, EVICTION
 
@@ -140,6 +141,8 @@ cdef class Dispatcher(CallStack):
         if is_parallel and (status := self.lock_set.exclusive_reason(call.client)) != GRANTED:
             call.client.defer(status)
             return 0
+        if call.client.has_written and _waits_for_reader(self, call.client, size):
+            return 0
         if call.client.postponed is not None:
             self._process_postponed(call)
         while at < size and call.client.block == NULL and not call.client.closing:
@@ -169,7 +172,11 @@ cdef class Dispatcher(CallStack):
             if call.reply_end() > COMMIT_BYTES:
                 self._commit_batch(call)
                 call.client.enforce_output_limit()
+                if call.client.has_written:
+                    _waits_for_reader(self, call.client, size - at)
         self._commit_batch(call)
+        if call.client.proxy is not None:
+            (<Forwarder> call.client.proxy).send_unsent()
         self.stats.batches += requests != 0
         self.stats.requests += requests
         if call.uncounted:
@@ -350,7 +357,9 @@ cdef class Dispatcher(CallStack):
         verdict = self.checks.admit(call)
         if verdict == REJECTED:
             add_count(&call.command.counts.rejected, 1)
-        elif verdict == TAKEN and call.client.block == NULL:  # else it begins again
+        elif verdict == TAKEN and call.client.block == NULL and not call.client.origin_id:  # else it begins again
+            if call.command.flags & WRITE or call.command.runs_script or call.command.identity == EXEC:
+                call.client.has_written = True
             add_count(&call.command.counts.forwarded, 1)
         elif verdict == BLOCKED and not waits_for_reservation(call.client):
             self.hooks_due = True
@@ -459,6 +468,8 @@ cdef class Dispatcher(CallStack):
             if (call.command.flags & RESTORES != 0) if has_failed else call.command.touches_keys:
                 self.effects.touch_keys(call)
         if call.change_count or self._has_removals() or self.effects.changes.has_logged():
+            if call.command.flags & WRITE:
+                call.client.has_written = True
             if is_read:
                 begin_read()
             try:
@@ -619,6 +630,13 @@ cdef class Dispatcher(CallStack):
             return call.reply_null() if call.command.range_count > 1 else call.reply_null_array()
         ensure_node_lock()  # until the client's input and replies are where another worker, which may unblock it, expects them
         return self.effects.blocking.wait(call, &self.effects.ready)
+
+
+cdef bint _waits_for_reader(Dispatcher dispatcher, Client client, size_t input_bytes) except -1 nogil:
+    """A batch runs to its end, since others may wait for its slots."""
+    if client.origin_id and dispatcher.checks.reservations.has_batch(client):
+        return False
+    return wait_if_behind(dispatcher.clients, client, input_bytes)
 
 
 cdef int _invoke_read(Dispatcher dispatcher, Call call) noexcept nogil:

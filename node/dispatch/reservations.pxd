@@ -6,18 +6,19 @@ from node.base.state cimport ServerState
 from node.client.client cimport Client
 from node.client.table cimport ClientTable
 from node.dispatch.call cimport Call
-from node.registry.command cimport CommandIndex
+from node.registry.command cimport RESERVE, CommandIndex
 
 
 cdef enum:
     BUCKETS = 256
+    WRITES_SLOT = 0x8000  # in an entry of `_RESERVE SLOTS`
 
 
 cdef struct Grant:  # a reservation; its slots follow it
     Grant* next  # in its bucket
     int64_t client_id, since_ms, lease_ms
     int slot_count  # one for each key
-    bint writes, is_exclusive, is_kept, has_moving_keys
+    bint writes, is_batch, is_kept, has_moving_keys
 
 
 cdef struct Envelope:  # what `unwrap` has taken off a `_PART`
@@ -32,6 +33,8 @@ cdef class Reservations:
     cdef object _timers
     cdef Grant* _granted[BUCKETS]  # by client ID
     cdef int _granted_count
+    cdef int* _batched  # like `ServerState.reserved`, for batches; NULL before the first reservation
+    cdef bytearray _batched_memory
     cdef dict _moving_keys  # by client ID: its keys in slots that were not simply served
     cdef dict _waiting  # by client, oldest first
     cdef dict _fences  # by client: what is left of the lease
@@ -49,6 +52,9 @@ cdef class Reservations:
     cdef int grant(self, Call call, int64_t lease_ms, bint writes, bint is_exclusive, bint is_kept) except -1 nogil
     cdef int admit_part(self, Call call, const Envelope* envelope, int verdict) except -1 nogil
     cdef int _reserve_part(self, Call call, const Envelope* envelope) except -1 nogil
+    cdef int serve_batch(self, Call call) except -1 nogil
+    cdef bint has_batch(self, Client client) noexcept nogil
+    cdef bint covers(self, Call call) except -1 nogil
     cdef int conclude(self, Call call) except -1 nogil
     cdef int _end(self, int64_t client_id) except -1 nogil
     cdef int _wake(self) except -1
@@ -58,6 +64,10 @@ cdef bint waits_for_reservation(Client client) noexcept nogil
 cdef int refuse_part(Call call) except -1 nogil
 cdef bint is_valid_part(Call call, CommandIndex commands) noexcept nogil
 cdef void unwrap(Call call, Envelope* envelope) noexcept nogil
+
+
+cdef inline bint is_for_batch(Call call) noexcept nogil:
+    return call.command.identity == RESERVE and call.client.transaction == NULL and call.arg_is(1, b"slots")
 
 
 cdef inline bint reserves_for_writing(Call call) noexcept nogil:

@@ -17,6 +17,11 @@ still has the slots.
 `_PART lease request` is the short form for MGET, MSET and the other split commands, and names each key once. The request is
 checked as if it had come by itself, and reserves its own slots. A write is then queued for EXEC, and a read runs as with KEEP.
 
+`_RESERVE SLOTS lease entries` is for a *batch* of pipelined requests (`node.proxy.forwarding.request_order`). Each has an entry
+of two bytes: its slot, with WRITES_SLOT. The node never waits, but replies how many of the first entries it has reserved.
+Those requests are checked as usual, but wait neither for their reader nor for anything that waits for them.
+Without entries, it releases and does not reply. A batch holds up only requests: blocked clients are served, and keys are evicted.
+
 A *fence* is a reservation of the whole node that excludes only other reservations and MIGRATE. KEYS, DBSIZE and FLUSHALL raise
 one at every primary (`node.proxy.commands.sweep`). `_RESERVE DRAIN` then waits for the keys in flight, and after
 `_RESERVE SEAL` the fence also keeps out those of other nodes. `_RESERVE ARRIVALS` merely counts them.
@@ -27,15 +32,16 @@ does the rest: it queues waiters, raises fences, and sets SLOTS_RESERVED, which 
 
 cimport cython
 from cpython.object cimport PyObject
-from libc.stdint cimport uint16_t
+from libc.stdint cimport uint8_t, uint16_t
 from libc.string cimport memcpy, memmove
 
-from node.base.atomics cimport poke_int
+from node.base.atomics cimport peek_int, poke_int
 from node.base.borrowed cimport bytearray_data, set_len
 from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport BUSY, DURABLE, PAUSED, RESERVED_FOR_WRITING, SLOTS_HELD, SLOTS_RESERVED
 from node.client.blocks cimport Block
 from node.client.modes cimport NO_SLOT, new_transaction
+from node.client.pacing cimport is_pacing
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, SERVED, TAKEN
 from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.numbers cimport parse_integer
@@ -111,12 +117,12 @@ cdef class Reservations:
             self.arrivals += call.command.identity == RESTORE_ASKING
             if call.command.identity == RESERVE and reserves_watched_keys(call):
                 flags |= EXCLUSIVE
-            if not (_has_queue(self) or _needs_all(call, flags) or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
+            if not (_has_queue(self) or _needs_all(call, flags) or _meets_reservation(self, call, flags & EXCLUSIVE)):
                 return ADMITTED
             return self._queue(call, flags, call.command.identity != RESTORE_ASKING)
         if call.command.identity == KEYS_IN_SLOT:  # a tool hands an open slot over once it is empty, so it waits as a write does
             flags |= MAY_REPLICATE
-        if not (_needs_all(call, flags) or _meets_reservation(self._state, call, flags & EXCLUSIVE)):
+        if not (_needs_all(call, flags) or _meets_reservation(self, call, flags & EXCLUSIVE)):
             return ADMITTED
         return _leave_to_main(call) if is_parallel else self._queue(call, flags, False)
 
@@ -180,17 +186,16 @@ cdef class Reservations:
 
     cdef int grant(self, Call call, int64_t lease_ms, bint writes, bint is_exclusive, bint is_kept) except -1 nogil:
         """Reserves the slots of the request's keys, or renews the client's lease."""
-        _note_use(self)
-        if call.client.transaction != NULL and call.client.transaction.was_reserved:
+        cdef int number
+        if call.client.transaction != NULL and call.client.transaction.was_reserved:  # Remove in 0.16: only 0.14 renews
             _find(self, call.client.id)[0].lease_ms = lease_ms  # `conclude` has found it
             return 0
         self._end(call.client.id)
         call.locate_keys()
-        cdef Grant* grant = <Grant*> take_block(_grant_bytes(call.key_count))
-        grant[0] = Grant(NULL, call.client.id, call.now_ms, lease_ms, call.key_count, writes, is_exclusive, is_kept, False)
-        _find(self, call.client.id)[0] = grant
-        self._granted_count += 1
-        _take_slots(self._state, call, grant)
+        cdef Grant* grant = _add_grant(self, call, lease_ms, call.key_count)
+        grant.writes, grant.is_kept = writes, is_kept
+        for number in range(call.key_count):
+            _take_slot(self._state.reserved, call, grant, number, call.locate(call.keys()[number]).slot, is_exclusive)
         if grant.has_moving_keys:
             with gil:
                 self._moving_keys[call.client.id] = _moving_keys(call)
@@ -228,6 +233,45 @@ cdef class Reservations:
             call.client.transaction.ignores_watch = True
         self.grant(call, lease_ms, writes, writes, not writes)
         return ADMITTED
+
+    cdef int serve_batch(self, Call call) except -1 nogil:
+        """Answers `_RESERVE SLOTS`, in place of all checks. It touches no key, so a worker needs no slot's lock."""
+        cdef int64_t lease_ms = 0
+        cdef int number, count = 0
+        ensure_node_lock()
+        self._end(call.client.id)
+        if call.argc == 3:
+            return TAKEN
+        if not self.may_grant():
+            call.deferral = COMMAND
+            return RUN_ON_MAIN
+        cdef bint may_wait = self._state.flags & (BUSY | PAUSED) or dict_len(self._fences) or is_pacing()
+        if parse_integer(call.argv[2], call.sizes[2], &lease_ms) and not may_wait:
+            while <size_t> count < call.sizes[3] // 2 and _is_free(self, call, _entry(call, count)):
+                count += 1
+        if dict_len(self._waiting):
+            count = _count_unwanted(self, call, count)
+        if count:
+            grant = _add_grant(self, call, lease_ms, count)
+            grant.is_batch = call.client.has_state = True
+            for number in range(count):
+                grant.writes |= _entry(call, number) >= WRITES_SLOT
+                _take_slot(self._batched, call, grant, number, _entry(call, number) % SLOTS, _entry(call, number) >= WRITES_SLOT)
+        call.reply_integer(count)
+        return TAKEN
+
+    cdef bint covers(self, Call call) except -1 nogil:
+        """Whether the request of a link belongs to a batch that has its reservation."""
+        if is_parallel:  # then only a reserved slot can make it wait
+            call.locate_keys()
+            if _main_slot(call) == NO_SLOT or not peek_int(&self._batched[_main_slot(call)]):
+                return False
+            ensure_node_lock()
+        return self.has_batch(call.client)
+
+    cdef bint has_batch(self, Client client) noexcept nogil:
+        cdef const Grant* grant = _find(self, client.id)[0]
+        return grant != NULL and grant.is_batch
 
     def fence(self, Client client not None, lease_ms):
         _note_use(self)
@@ -283,8 +327,9 @@ cdef class Reservations:
             return 0
         found[0] = grant.next
         self._granted_count -= 1
+        cdef int* marks = self._batched if grant.is_batch else self._state.reserved
         for each in _slots(grant)[:grant.slot_count]:
-            poke_int(&self._state.reserved[each.slot], 0 if grant.is_exclusive else self._state.reserved[each.slot] - 1)
+            poke_int(&marks[each.slot], max(marks[each.slot] - 1, 0))
         cdef bint has_moving_keys = grant.has_moving_keys
         give_block(<char*> grant, _grant_bytes(grant.slot_count))
         if has_moving_keys or dict_len(self._waiting):
@@ -412,24 +457,64 @@ cdef Grant* _next(Reservations reservations, const Grant* grant) noexcept nogil:
 
 
 cdef bint _has_any(Reservations reservations, bint counts_kept) noexcept:
-    """Whether a grant writes, or is kept."""
+    """Whether a grant writes; with `counts_kept`, or is one for reads that will not be checked again."""
     cdef Grant* grant = NULL
     while (grant := _next(reservations, grant)) != NULL:
-        if grant.writes or (counts_kept and grant.is_kept):
+        if grant.writes or (counts_kept and (grant.is_kept or grant.is_batch)):
             return True
     return False
 
 
-cdef void _take_slots(ServerState state, Call call, Grant* grant) noexcept nogil:
-    """Marks the slot of each key. Readers are counted, so one that names a slot twice counts twice."""
-    cdef int number, slot
-    cdef char mark
-    for number in range(call.key_count):
-        slot = call.locate(call.keys()[number]).slot
-        mark = bytearray_data(call.client.served)[slot]
-        _slots(grant)[number] = Reserved(slot, mark)
-        grant.has_moving_keys |= mark != SERVED
-        poke_int(&state.reserved[slot], RESERVED_FOR_WRITING if grant.is_exclusive else state.reserved[slot] + 1)
+cdef Grant* _add_grant(Reservations reservations, Call call, int64_t lease_ms, int slot_count) except NULL nogil:
+    """The client must have none. The caller takes the slots."""
+    _note_use(reservations)
+    cdef Grant* grant = <Grant*> take_block(_grant_bytes(slot_count))
+    grant[0] = Grant(NULL, call.client.id, call.now_ms, lease_ms, slot_count, False, False, False, False)
+    _find(reservations, call.client.id)[0] = grant
+    reservations._granted_count += 1
+    return grant
+
+
+cdef void _take_slot(int* marks, Call call, Grant* grant, int number, int slot, bint is_exclusive) noexcept nogil:
+    """Readers are counted, so one that names a slot twice counts twice."""
+    cdef char mark = bytearray_data(call.client.served)[slot]
+    _slots(grant)[number] = Reserved(slot, mark)
+    grant.has_moving_keys |= mark != SERVED
+    is_exclusive |= marks[slot] == RESERVED_FOR_WRITING  # by the same batch
+    poke_int(&marks[slot], RESERVED_FOR_WRITING if is_exclusive else marks[slot] + 1)
+
+
+cdef inline bint _is_taken(Reservations reservations, int slot, bint writes) noexcept nogil:
+    """Whether a read or a write has to wait for a transaction or a batch."""
+    cdef int mark = peek_int(&reservations._batched[slot]) if reservations._state.flags & SLOTS_RESERVED else 0
+    return (mark != 0 if writes else mark == RESERVED_FOR_WRITING) or reservations._state.is_reserved(slot, writes)
+
+
+cdef inline int _entry(Call call, int number) noexcept nogil:
+    cdef const uint8_t* entry = <const uint8_t*> call.argv[3] + 2 * number
+    return entry[0] << 8 | entry[1]
+
+
+cdef inline bint _is_free(Reservations reservations, Call call, int entry) noexcept nogil:
+    cdef int slot = entry % SLOTS
+    if reservations._state.flags & SLOTS_HELD and reservations._state.holds[slot]:
+        return False
+    return bytearray_data(call.client.served)[slot] == SERVED and not _is_taken(reservations, slot, entry >= WRITES_SLOT)
+
+
+cdef int _count_unwanted(Reservations reservations, Call call, int count) except -1 with gil:
+    """How many of a batch's first `count` entries overtake no request that waits."""
+    cdef SlotUse use
+    cdef set wanted = set()
+    cdef int number
+    for use in reservations._waiting.values():
+        if use.slots is None:
+            return 0
+        wanted.update(use.slots)
+    for number in range(count):
+        if _entry(call, number) % SLOTS in wanted:
+            return number
+    return count
 
 
 cdef bint _is_still_served(const Grant* grant, bytearray served) noexcept nogil:
@@ -448,6 +533,9 @@ cdef int _note_use(Reservations reservations) except -1 nogil:
     reservations._was_used = True
     if not reservations._state.flags & SLOTS_RESERVED:
         with gil:
+            if reservations._batched == NULL:
+                reservations._batched_memory = bytearray(SLOTS * sizeof(int))
+                reservations._batched = <int*> bytearray_data(reservations._batched_memory)
             reservations._state.begin_reserving()
             reservations._timers.after(TICK_MS, reservations._tick)
     return 0
@@ -469,12 +557,12 @@ cdef inline int _leave_to_main(Call call) noexcept nogil:
     return RUN_ON_MAIN
 
 
-cdef bint _meets_reservation(ServerState state, Call call, bint writes) except -1 nogil:
+cdef bint _meets_reservation(Reservations reservations, Call call, bint writes) except -1 nogil:
     cdef int number, slot = _main_slot(call)
     for number in range(call.key_count):
-        if state.is_reserved(call.locate(call.keys()[number]).slot, writes):
+        if _is_taken(reservations, call.locate(call.keys()[number]).slot, writes):
             return True
-    return slot != NO_SLOT and state.is_reserved(slot, writes)
+    return slot != NO_SLOT and _is_taken(reservations, slot, writes)
 
 
 cdef bint _may_begin(Reservations reservations, SlotUse use) except -1:
@@ -484,7 +572,7 @@ cdef bint _may_begin(Reservations reservations, SlotUse use) except -1:
     if use.brings_key and reservations._sealed:
         return False
     for slot in use.slots or ():
-        if reservations._state.is_reserved(slot, use.is_exclusive):
+        if _is_taken(reservations, slot, use.is_exclusive):
             return False
     if use.keeps_order:
         for earlier in reservations._waiting.values():

@@ -138,6 +138,8 @@ cdef class Retries:
         # A source key of the wrong type is skipped; a destination of the wrong type is an error.
         if not call.waits and call.error.size and not (waiter.first and _is_wrong_type(call) and not _holds(call, key)):
             call.reply_with_error()
+        if is_served and call.command.flags & WRITE:
+            call.client.has_written = True
         if is_served and waiter.first:
             add_count(&self._effects.changes.total, 1 - call.change_count)  # as in Redis, one change for all events
         if is_served and call.out_bytes >= self._stack.observers.large_reply_bytes:

@@ -51,12 +51,12 @@ class Proxy:
             cluster=cluster,
             topology=self.topology,
             requests=InternalRequests(table, context.config),
-            start=self._start,
         )
         self._spare_pools: dict[Client, LinkPool] = {}  # of queries, until the next `_tend`
         self._deps = SessionDeps(
             context.config,
             context.clients,
+            context.timers,
             self._links,
             self._start,
             TopologyWatchers(self.topology),
@@ -125,7 +125,8 @@ class Proxy:
                 await trio.sleep(REST_S)
                 self._update_ports()
         for session in draining & self._sessions.open:
-            session.client.close(LEAVING)
+            if not (self._is_ending and session.client.is_owed and session.client.output_bytes()):
+                session.client.close(LEAVING)  # the shutdown waits for the others to read
 
     def lend_pool(self, client: Client) -> LinkPool:
         """Returns links for one query, which closes them or gives them back."""

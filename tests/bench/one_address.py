@@ -43,6 +43,7 @@ LOADS = {
     "SET, 50 clients": Load(30_000, "-c 50", ["SET", KEY, VALUE]),
     "GET, one client": Load(5_000, "-c 1", ["GET", KEY]),
     "GET in pipelines of 16": Load(160_000, "-c 50 -P 16", ["GET", KEY]),
+    "SET in pipelines of 16": Load(160_000, "-c 50 -P 16", ["SET", KEY, VALUE]),
     "MGET of ten": Load(5_000, "-c 50", ["MGET", *[KEY] * 10]),
     "MSET of ten": Load(5_000, "-c 50", ["MSET", *[KEY, VALUE] * 10]),
     "a script": Load(20_000, "-c 50", ["EVAL", LIMITER, "1", "n:__rand_int__"]),

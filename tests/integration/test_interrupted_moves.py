@@ -115,9 +115,10 @@ class Shards:
 
 
 def assert_no_problems(ctl: Callable[..., str], address: str) -> None:
-    """Apart from the failovers that these tests forbid."""
+    """Apart from the failovers that these tests forbid, and files kept after their overlapping faults."""
     findings = json.loads(ctl("check", "--json", address, status=1))["findings"]
-    assert [each["code"] for each in findings if each["severity"] != "info"] == ["no-failover"]
+    codes = [each["code"] for each in findings if each["severity"] != "info"]
+    assert [code for code in codes if code != "kept-files"] == ["no-failover"]
 
 
 @pytest.fixture

@@ -83,7 +83,7 @@ def test_no_command_ends_a_node(
 
 
 @pytest.mark.parametrize("workers", ["1", "3"])
-def test_transactions_across_shards_equal_those_of_one_server(
+def test_transactions_and_pipelines_across_shards_equal_those_of_one_server(
     workers: str, report_count: Callable[[int], None]
 ) -> None:
     """Their commands are those that the proxy port queues. Scripts and SORT may use undeclared keys."""
@@ -109,6 +109,7 @@ def test_transactions_across_shards_equal_those_of_one_server(
             requests = list(filter(is_queued, requests))
             assert len(requests) > STEPS_PER_SEED // 3
             steps = [[[b"MULTI"], *requests[at : at + 8], [b"EXEC"]] for at in range(0, len(requests), 8)]
+            steps[1::2] = [step[1:-1] for step in steps[1::2]]
             difference = duel.compare(ours, single, [[[b"FLUSHALL"]], *steps])
             assert difference is None, f"SHOAL_SEED={seed}: {difference}"
             report_count(len(requests))

@@ -212,7 +212,7 @@ class Sweep:
             _raise_for([failed.reply])
 
     def _encode_step(self, step: bytes) -> bytes:
-        return self._requests.encode(b"_RESERVE", step, b"%d" % self._requests.usual_lease_ms())
+        return self._requests.encode(b"_RESERVE", step, b"%d" % self._requests.usual_patience_ms())
 
     async def _survey(self, link: PoolLink) -> Answer:
         """Asks for the node's slots, and seals its fence if it has one."""

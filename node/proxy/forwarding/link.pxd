@@ -15,6 +15,8 @@ from node.proxy.forwarding.reply_order cimport Place
 cdef enum:  # in the place of a part's number
     UNCLAIMED = -1  # nobody gets the replies
     FOR_CALLBACK = -2
+    FOR_BATCH = -3  # the reply is a grant
+    FOR_DISCARD = -4  # any reply but OK closes the link
 
 
 cdef struct Sent:  # a request that awaits its replies
@@ -59,6 +61,10 @@ cdef class Link(Client):
     cdef public bint was_ready  # its pool has offered it for requests
     cdef readonly bint is_native
     cdef bint takes_parts  # its node knows `_PART`
+    cdef bint is_in_transaction  # its far end may be queueing requests, until the receiver sends EXEC or DISCARD
+    # For request_order.pyx
+    cdef bint takes_batches, is_listed, has_grant
+    cdef int granted  # how many more requests its reservation covers
     cdef public bytes refusal
     cdef public object on_push, on_long_reply
     cdef Receiver receiver
@@ -83,11 +89,15 @@ cdef class Link(Client):
     cdef int _take_frame(self) except -1 nogil
     cdef int _take_push(self) except -1 with gil
     cdef int _pass_on(self, Sent* sent) except -1 nogil
+    cdef int _take_grant(self) except -1 nogil
+    cdef int reset(self) except -1 with gil
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil
 
 
 cdef Sent* new_sent() noexcept nogil
+cdef void add_sent(Queue* queue, Sent* sent) noexcept nogil
+cdef Sent* take_sent(Queue* queue) noexcept nogil
+cdef void drop(Sent* sent) noexcept nogil
 cdef int give_back(Sent* sent, list replies) except -1
 cdef bint skips_place(Client client, const ReplyBatch* place, const char* reply, size_t size) noexcept nogil
 cdef bint has_backlog(Client client) noexcept nogil
-cdef int wait_for_reader(Client client, waiter) except -1

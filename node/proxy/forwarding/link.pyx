@@ -4,6 +4,9 @@
 The event loop reads and writes it like a client. Replies come in the order of the requests, and go to their places
 (reply_order.pyx) unchanged. Python only sees a request that may not have been served.
 
+**State.** Between two requests of its client, a link's far end is in no transaction, and owes no reply. A link that may be in
+any other state is `reset`: it is closed, and a new one takes its place.
+
 **Flow control.** At its own node a long reply only refers to the value, whereas here it is a copy. So a link that brings
 long replies *pauses* while its client has a backlog. Short replies are copies anywhere, and are always taken.
 
@@ -14,6 +17,7 @@ If that input grows too long, the links resume, and only the client's output lim
 outgrows the free memory is discarded as it arrives, and an error takes its place. One above the output limit closes the client.
 """
 
+from libc.stdint cimport int64_t
 from libc.string cimport memcmp, memcpy, memset, strlen
 
 from node.base.borrowed cimport bytes_data, bytes_len
@@ -22,10 +26,12 @@ from node.base.parallel cimport is_parallel
 from node.client.client cimport READABLE
 from node.client.held cimport backlog_of, is_next, release_held
 from node.client.output cimport append_output, share_output
+from node.client.pacing cimport wait_for_reader
 from node.client.queue cimport dequeue, enqueue, has_items
 from node.engine.core.blob cimport SHARED_BYTES_MIN, exempt_copy, new_blob, release_blob
 from node.engine.core.buffer cimport append, close, exempt_buffer
 from node.engine.core.memory cimport allocate_exempt, count_exempt, free_exempt, give_block, is_exempt, resized, take_block
+from node.engine.core.numbers cimport parse_integer
 from node.engine.core.transit cimport count_transit
 from node.engine.request cimport LARGE_BYTES
 from node.net.streams cimport Stream
@@ -49,7 +55,7 @@ cdef enum:
 
 cdef Buffer[SPARE_COUNT_MAX] _spare_buffers  # for requests; the node's lock guards them
 cdef int _spare_count
-cdef size_t _transit_bytes  # of the requests that links have sent
+cdef size_t _transit_bytes  # of the requests that wait for a link or its reply
 cdef bytes _TOO_LARGE = TOO_LARGE
 
 # How the replies begin among which node.proxy.peers.refusals finds refusals
@@ -101,15 +107,11 @@ cdef class Link(Client):
         """Attaches the link to a socket. `socket` is as for `Connections.attach`. Raises OSError."""
         self.is_link, self.origin, self._has_only_forwarded = True, origin, True
         loop.attach(self, fd, socket)
-        self.is_native = self.has_stream
+        self.is_native = self.takes_batches = self.has_stream
 
     def __dealloc__(self):
-        cdef Sent* sent
         while has_items(&self._sent):
-            sent = _take_oldest(self)
-            if sent.place != NULL:
-                abandon(sent.place)
-            _free(sent)
+            drop(_take_oldest(self))
         close(&self._sent.items)
         close(&self._frames)
 
@@ -118,10 +120,9 @@ cdef class Link(Client):
         return not has_items(&self._sent)
 
     cdef void forward(self, Sent* sent) noexcept nogil:
-        enqueue(&self._sent, sent)
         if sent.request.size >= SHARED_BYTES_MIN:
             sent.blob = new_blob(sent.request.start, sent.request.capacity, False)
-        count_transit(&_transit_bytes, _sent_bytes(sent))
+        add_sent(&self._sent, sent)
         if self.is_connected:
             share_output(self.open_output(), sent.request.start, sent.request.size, sent.blob)
 
@@ -129,9 +130,8 @@ cdef class Link(Client):
         """Sends requests, whose replies go to the `receiver` under the number `part`. The link must be connected."""
         cdef Sent* sent = new_sent()
         sent.reply_count, sent.part, self._has_only_forwarded = reply_count, part, False
-        enqueue(&self._sent, sent)
+        add_sent(&self._sent, sent)
         self._submitted += 1
-        count_transit(&_transit_bytes, _sent_bytes(sent))
         if self._is_paused:
             self.origin.schedule()
         if size < SHARED_BYTES_MIN:
@@ -263,8 +263,10 @@ cdef class Link(Client):
         cdef void* order = <void*> self.origin.proxy
         if self.closing or not has_items(&self._sent) or self.origin.proxy is None:
             return False
-        cdef ReplyBatch* place = (<Sent**> (self._sent.items.start + self._sent.first))[0].place
-        if place == NULL and (<ReplyOrder> order).is_exclusive and not (<ReplyOrder> order).is_recovering:
+        cdef const Sent* sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
+        cdef ReplyBatch* place = sent.place
+        cdef bint is_working = (<ReplyOrder> order).is_exclusive and not (<ReplyOrder> order).is_recovering
+        if place == NULL and (is_working or sent.part == FOR_BATCH):
             return False  # the session's own work may hold something that other clients wait for
         if self.origin.block != NULL and _has_read_far_ahead(self.origin):
             return False
@@ -294,8 +296,10 @@ cdef class Link(Client):
 
     cdef int _take_frame(self) except -1 nogil:
         self._is_discarding = False
-        if self._frames.start[self._frame_at] == c">" or not has_items(&self._sent):
+        if self._frames.start[self._frame_at] == c">":
             return self._take_push()
+        if not has_items(&self._sent):
+            return self.reset() if self.on_push is None else self._take_push()
         cdef Sent* sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
         cdef const char* frame = self._frames.start + self._frame_at
         cdef size_t size = self._frames.size - self._frame_at
@@ -307,18 +311,19 @@ cdef class Link(Client):
         if _is_for_receiver(sent):
             return self._pass_on(sent)
         cdef void* order = NULL if sent.place == NULL else order_of(sent.place)
+        if order != NULL and (<ReplyOrder> order).have_reads_expired():
+            return self._hand_over(sent, False)
         if order == NULL or (<ReplyOrder> order).is_recovering or _is_suspect(frame, size):
-            self._hand_over(sent, True)
-        else:
-            if size > COPIED_BYTES_MAX and not self._frame_at:
-                sent.place.replacement, self._frames, size = self._frames, sent.place.replacement, 0
-            elif not sent.blocks and skips_place((<ReplyOrder> order).client, sent.place, frame, size):
-                size = 0
-            (<ReplyOrder> order).on_links = (<ReplyOrder> order).on_links - 1
-            fill(sent.place, frame, size)
-            _free(sent)
+            return self._hand_over(sent, True)
+        if size > COPIED_BYTES_MAX and not self._frame_at:
+            sent.place.replacement, self._frames, size = self._frames, sent.place.replacement, 0
+        elif not sent.blocks and skips_place((<ReplyOrder> order).client, sent.place, frame, size):
+            size = 0
+        (<ReplyOrder> order).on_links = (<ReplyOrder> order).on_links - 1
+        fill(sent.place, frame, size)
+        _free(sent)
         self._clear_frames()
-        return 0
+        return 0 if (<ReplyOrder> order).on_links else (<ReplyOrder> order).send_unsent()
 
     cdef int _take_push(self) except -1 with gil:
         frame = self._frames.start[self._frame_at:self._frames.size]
@@ -332,10 +337,29 @@ cdef class Link(Client):
     cdef int _pass_on(self, Sent* sent) except -1 nogil:
         cdef int part = sent.part
         _free(sent)
-        if part != UNCLAIMED:
+        if part == FOR_BATCH:
+            return self._take_grant()
+        if part == FOR_DISCARD and self._frames.size and (self._frames.size != 5 or memcmp(self._frames.start, b"+OK", 3)):
+            return self.reset()
+        if part >= 0:
             self.receiver.store(part, self._frames.start if self._frames.size else <char*> b"", self._frames.size, self._frame_at)
         self._clear_frames()
-        return 0 if part == UNCLAIMED else self.receiver.advance()
+        return self.receiver.advance() if part >= 0 else 0
+
+    cdef int _take_grant(self) except -1 nogil:
+        """A node that cannot reserve for a batch replies with an error."""
+        cdef int64_t count = 0
+        cdef void* order = _awaiting(self.origin)
+        if self._frames.size:
+            self.takes_batches = self._frames.start[0] == c":" and parse_integer(self._frames.start + 1, self._frames.size - 3, &count)
+        self.granted, self.has_grant = count, count != 0
+        self._clear_frames()
+        return 0 if order == NULL else (<ReplyOrder> order).take_grant()
+
+    cdef int reset(self) except -1 with gil:
+        self._clear_frames()
+        self.close("the link is out of step with the other node")
+        return 0
 
     cdef int _hand_over(self, Sent* sent, bint is_answered) except -1 with gil:
         cdef bytes frames = self._frames.start[:self._frames.size] if is_answered else None
@@ -371,10 +395,21 @@ cdef inline bint _is_for_receiver(const Sent* sent) noexcept nogil:
     return sent.place == NULL and sent.part != FOR_CALLBACK
 
 
-cdef inline Sent* _take_oldest(Link link) noexcept nogil:
-    cdef Sent* sent = <Sent*> dequeue(&link._sent)
-    link._submitted -= sent.place == NULL
+cdef void add_sent(Queue* queue, Sent* sent) noexcept nogil:
+    """A request is exempt from maxmemory while it is in a queue."""
+    enqueue(queue, sent)
+    count_transit(&_transit_bytes, _sent_bytes(sent))
+
+
+cdef Sent* take_sent(Queue* queue) noexcept nogil:
+    cdef Sent* sent = <Sent*> dequeue(queue)
     count_transit(&_transit_bytes, -_sent_bytes(sent))
+    return sent
+
+
+cdef inline Sent* _take_oldest(Link link) noexcept nogil:
+    cdef Sent* sent = take_sent(&link._sent)
+    link._submitted -= sent.place == NULL
     return sent
 
 
@@ -404,12 +439,11 @@ cdef bint has_backlog(Client client) noexcept nogil:
     return client.output.size + backlog_of(&client.held, NULL).ready_bytes > BACKLOG_BYTES_MAX and not _has_read_far_ahead(client)
 
 
-cdef int wait_for_reader(Client client, waiter) except -1:
-    """Calls `waiter.try_resume` whenever the client is flushed, until that returns True."""
-    client.paused_links = [*(client.paused_links or ()), waiter]
-    if not client.closing and client.block != NULL:
-        client.main_loop.watch(client, client.events | READABLE)
-    return 0
+cdef void drop(Sent* sent) noexcept nogil:
+    """Frees a request that will get no reply."""
+    if sent.place != NULL:
+        abandon(sent.place)
+    _free(sent)
 
 
 cdef int give_back(Sent* sent, list replies) except -1:

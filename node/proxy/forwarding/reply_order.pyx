@@ -9,10 +9,12 @@ earlier ones *stalls*: the client is blocked until all its places are filled, an
 from cpython.object cimport PyObject
 
 from node.base.atomics cimport poke_int
+from node.base.clock cimport now_ns
 from node.base.parallel cimport is_parallel
 from node.client.blocks cimport Block
 from node.client.client cimport ON
 from node.client.held cimport hold_reply, insert_before_last, new_batch, release_batch
+from node.client.queue cimport queue_length
 from node.client.topics cimport add_interest, drop_interests
 from node.dispatch.checks cimport BLOCKED
 from node.engine.core.blob cimport SHARED_BYTES_MIN
@@ -58,12 +60,24 @@ cdef class ReplyOrder(Forwarder):
     cdef void _answered(self) noexcept nogil:
         self._forget_gathered()
         self.client.schedule()
+        if <size_t> self.awaited == queue_length(&self.unsent) + 1:
+            self.is_exclusive, self.is_recovering, self.reads_expire_ns = False, False, 0
         if self.awaited == 1:
-            self.sent_bytes, self.is_exclusive, self.is_recovering, self.client.blocks_remotely = 0, False, False, False
+            self.sent_bytes, self.client.blocks_remotely = 0, False
             self.end_stall()
         poke_int(&self.awaited, self.awaited - 1)
         if not is_parallel and self.client.main_loop.is_parked:
             self.client.main_loop.wake()
+
+    cdef bint have_reads_expired(self) noexcept nogil:
+        """Call for each reply. One that comes in time shows that all requests have left in time."""
+        if self.reads_expire_ns and now_ns() < self.reads_expire_ns:
+            self.reads_expire_ns = 0
+        return self.reads_expire_ns != 0
+
+    cdef int take_grant(self) except -1 nogil:
+        """See request_order.pyx."""
+        raise NotImplementedError
 
 
 cdef class Place:
@@ -77,7 +91,10 @@ cdef class Place:
         cdef ReplyBatch* batch = self.batch
         self.batch = NULL
         if batch != NULL:
+            order = None if order_of(batch) == NULL else <object> order_of(batch)
             fill(batch, reply, len(reply))
+            if order is not None:
+                (<ReplyOrder> order).send_unsent()
 
 
 cdef void fill(ReplyBatch* place, const char* reply, size_t size) noexcept nogil:

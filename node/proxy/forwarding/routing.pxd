@@ -13,6 +13,7 @@ from node.proxy.forwarding.splitting cimport Pieces
 
 cdef enum:
     BITMAP_BYTES = 2048  # a bit for each slot
+    AWAITED_MAX = 1024  # replies, for one client
 
 
 cdef class WrittenSlots:
@@ -23,17 +24,18 @@ cdef class WrittenSlots:
 
 
 cdef class EncodedRequests:
-    cdef public bytes asking, untracked, multi, multi_beside_watch, exec, discard
+    cdef public bytes asking, untracked, multi, multi_beside_watch, exec, discard, release
     cdef public bytes reserve, part  # only their names; the latter is None if it is disabled
     cdef public bint can_reserve, may_span_slots
     cdef public int64_t timeout_ms
+    cdef public int64_t grace_ms  # by which a lease outlasts the patience, in case this node stalls
 
-    cdef int64_t lease_ms(self, int64_t wanted_ms) noexcept nogil
+    cdef int64_t patience_ms(self, int64_t wanted_ms) noexcept nogil
 
 
 cdef class Routing(ReplyOrder):
     cdef Owners _owners
-    cdef uint64_t _version  # of the routes by which the awaited requests left
+    cdef uint64_t _version  # of the routes by which the requests in flight left
     cdef public ReadyLinks pool
     cdef readonly EncodedRequests requests
     cdef Pieces _scatter  # None before the first request that needs it, and once the client has gone
@@ -53,10 +55,9 @@ cdef class Routing(ReplyOrder):
     cdef int _route(self, Call call, int slot) except -1 nogil
     cdef int _run_here(self, Call call, int slot) except -1 nogil
     cdef int _drop_rest(self) except -1 nogil
-    cdef bint _must_wait(self) noexcept nogil
     cdef bint _is_full(self) noexcept nogil
     cdef PyObject* _link_for(self, int slot) except? NULL nogil
-    cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil
+    cdef int _send(self, Sent* sent, PyObject* link) except -1 nogil
     cdef int _coordinate(self, Call call) except -1 nogil
     cdef int _plan(self, Call call) except -1 with gil
     cdef Sent* _take(self, Call call) noexcept nogil

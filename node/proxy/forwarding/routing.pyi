@@ -21,12 +21,14 @@ class EncodedRequests:
     multi_beside_watch: bytes
     exec: bytes
     discard: bytes
+    release: bytes
     reserve: bytes
     part: bytes | None
     can_reserve: bool
     may_span_slots: bool
     timeout_ms: int
-    def usual_lease_ms(self) -> int: ...
+    grace_ms: int
+    def usual_patience_ms(self) -> int: ...
 
 class Routing(ReplyOrder):
     is_stale: bool

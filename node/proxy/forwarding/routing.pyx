@@ -1,9 +1,9 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Decides where a request on a proxy port runs: here, at its slot's owner, or by way of `node.proxy.sessions.session`.
 
-A client's requests for one slot must run in order. They do while they use one link. So a request stalls (reply_order.pyx) if
-the routes have changed since the earlier ones left. So does one without a slot,
-which may change what links the client needs, or depend on all that came before.
+A client's requests must take effect in order. So one runs here at once only if no reply is awaited. Otherwise it is queued for a
+link, even to this node, and request_order.pyx decides when it leaves. A request without a slot stalls (reply_order.pyx): it
+may change what links the client needs, or depend on all that came before.
 """
 
 from libc.string cimport memset, strcmp, strlen
@@ -13,6 +13,7 @@ from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len
 from node.base.parallel cimport ensure_node_lock
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
+from node.client.pacing cimport wait_for_reader
 from node.client.table cimport ClientTable
 from node.dispatch.checks cimport ADMITTED, BLOCKED, QUEUED, REJECTED, SERVED, TAKEN, needs_one_shard
 from node.engine.core.buffer cimport append
@@ -21,7 +22,7 @@ from node.engine.core.crc16 cimport tag_of
 from node.engine.core.spliced cimport run_at, spliced_bytes
 from node.engine.request cimport LARGE_BYTES
 from node.net.streams cimport Stream
-from node.proxy.forwarding.link cimport Link, give_back, has_backlog, new_sent, wait_for_reader
+from node.proxy.forwarding.link cimport Link, add_sent, give_back, has_backlog, new_sent
 from node.proxy.forwarding.reply_order cimport Place
 from node.registry.command cimport (
     ANYWHERE, AT_ONCE, BLOCKING, EXEC, MAY_REPLICATE, ONE_NODE, READONLY, SESSION, SPLIT_PAIRS, SUBSCRIPTION, WATCH, WRITE,
@@ -32,12 +33,11 @@ from node.base.errors import CommandError
 
 cdef enum:
     AWAITED_BYTES = 256  # about what is kept for each awaited reply
-    AWAITED_MAX = 1024  # for one client, like the next
-    SENT_BYTES_MAX = 4 << 20
+    SENT_BYTES_MAX = 4 << 20  # for one client
     KEY_BYTES = 128  # about the memory for each key of a request that is split
     OBJECT_BYTES = 48  # that an argument takes more in Python
-    LEASES_PER_TIMEOUT = 10
-    LEASE_MS_MIN = 500
+    PATIENCES_PER_TIMEOUT = 10
+    PATIENCE_MS_MIN = 500
     COPIES = 3  # of a request that is split or waits for a link, at most
 
 cdef const char* _BROKEN = b"-EXECABORT Transaction discarded because of previous errors.\r\n"
@@ -74,12 +74,12 @@ cdef class WrittenSlots:
 cdef class EncodedRequests:
     """The base of `node.proxy.peers.requests.InternalRequests`, with what is read without the GIL."""
 
-    cdef int64_t lease_ms(self, int64_t wanted_ms) noexcept nogil:
-        """How long another node may keep a reservation."""
-        return max(self.timeout_ms // LEASES_PER_TIMEOUT, min(wanted_ms, self.timeout_ms), <int64_t> LEASE_MS_MIN)
+    cdef int64_t patience_ms(self, int64_t wanted_ms) noexcept nogil:
+        """How long a request may keep its reservations or fences while it waits for another node."""
+        return max(self.timeout_ms // PATIENCES_PER_TIMEOUT, min(wanted_ms, self.timeout_ms), <int64_t> PATIENCE_MS_MIN)
 
-    def usual_lease_ms(self):
-        return self.lease_ms(0)
+    def usual_patience_ms(self):
+        return self.patience_ms(0)
 
 
 cdef class Routing(ReplyOrder):
@@ -195,25 +195,23 @@ cdef class Routing(ReplyOrder):
         return 0
 
     cdef int _route(self, Call call, int slot) except -1 nogil:
-        cdef bint is_served = self._is_served(slot), blocks = _may_block(call)
+        cdef bint blocks = _may_block(call)
         if blocks and self.has_hung_up and call.command.flags & WRITE:
             return self._drop_rest()
-        if is_served and not peek_int(&self.awaited):
+        if self._is_served(slot) and not peek_int(&self.awaited):
             return self._run_here(call, slot)
         ensure_node_lock()
-        if self._must_wait() or (blocks and self.awaited):  # a hang-up ends a blocked client at once
-            return self.stall(call)
-        if is_served:
-            return self._run_here(call, slot)
-        cdef PyObject* link = self._link_for(slot)
-        if self.awaited and (link == NULL or self._is_full()):
+        if self.awaited and (self.is_exclusive or self._is_full() or blocks):  # a hang-up ends a blocked client at once
             return self.stall(call)
         cdef size_t size = call.request_bytes if self.client.transaction == NULL else spliced_bytes(&self.client.transaction.encoded)
-        if size > LARGE_BYTES and not call.has_memory(COPIES * size if link == NULL else size + size // 2):
+        if size > LARGE_BYTES and not call.has_memory(COPIES * size if self._link_for(slot) == NULL else size + size // 2):
             return REJECTED
         self.is_exclusive = self.client.blocks_remotely = blocks
-        self.on_links += 1
-        return self._send(self._take(call), slot, link)
+        cdef Sent* sent = self._take(call)
+        sent.slot = slot
+        self.sent_bytes += sent.request.size
+        add_sent(&self.unsent, sent)
+        return TAKEN
 
     cdef inline int _run_here(self, Call call, int slot) except -1 nogil:
         if _is_write(call):
@@ -227,9 +225,6 @@ cdef class Routing(ReplyOrder):
             self.client.close_after_reply()
         return TAKEN
 
-    cdef inline bint _must_wait(self) noexcept nogil:
-        return self.awaited and (self.is_exclusive or self._version != self._owners.version)
-
     cdef inline bint _is_full(self) noexcept nogil:
         return self.awaited >= AWAITED_MAX or self.sent_bytes >= SENT_BYTES_MAX
 
@@ -240,20 +235,19 @@ cdef class Routing(ReplyOrder):
                 self.choose_pool()
         return self.pool.link_for(slot)
 
-    cdef int _send(self, Sent* sent, int slot, PyObject* link) except -1 nogil:
-        """Sends a request on a link. The caller has counted it among those `on_links`."""
-        sent.slot, sent.number, self._version = slot, self.sent_count, self._owners.version
+    cdef int _send(self, Sent* sent, PyObject* link) except -1 nogil:
+        """Sends a request on a link. Without one, the session has to find the owner."""
+        sent.number = self.sent_count
         self.sent_count += 1
-        self.sent_bytes += sent.request.size
+        self.on_links += 1
         self._owners.forwarded_count += 1
-        if link != NULL:
-            if sent.is_write:
-                (<WrittenSlots> self._written_slots()).mark(slot)
-            (<Link> link).forward(sent)
-            return TAKEN
-        with gil:
-            give_back(sent, [])
-        return TAKEN
+        if link == NULL:
+            with gil:
+                return give_back(sent, [])
+        if sent.is_write:
+            (<WrittenSlots> self._written_slots()).mark(sent.slot)
+        (<Link> link).forward(sent)
+        return 0
 
     cdef int _coordinate(self, Call call) except -1 nogil:
         """Passes WATCH, EXEC or a command that is split to `node.proxy.sessions.scatter`. No reply may be awaited."""

@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from gossip.state import ClusterState
+from node.base.timers import Timers
 from node.client.registry import Clients
 from node.config.config import Config
 from node.dispatch.invalidation import Invalidation
@@ -27,6 +28,7 @@ from node.shared_settings.service import SharedSettings
 class SessionDeps(NamedTuple):
     config: Config
     clients: Clients
+    timers: Timers
     links: LinkManager
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
     watchers: TopologyWatchers

@@ -1,13 +1,13 @@
 from collections.abc import Callable
 
 from node.client.client import Client
-from node.proxy.forwarding.routing import Routing
+from node.proxy.forwarding.request_order import RequestOrder
 from node.proxy.peers.pool import LinkPool
 from node.proxy.sessions.base import ServerDeps, SessionDeps
 from node.proxy.sessions.session import Session
 from node.proxy.sessions.tracking import Tracker
 
-class PooledSession(Routing):
+class PooledSession(RequestOrder):
     deps: SessionDeps
     server: ServerDeps
     pool: LinkPool

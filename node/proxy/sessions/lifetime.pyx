@@ -9,7 +9,7 @@ from libc.math cimport INFINITY
 
 from node.client.client cimport Client
 from node.proxy.forwarding.native_links cimport ReadyLinks
-from node.proxy.forwarding.routing cimport Routing
+from node.proxy.forwarding.request_order cimport RequestOrder
 
 from time import monotonic
 
@@ -17,7 +17,7 @@ from node.proxy.peers.login import Login, tracking_of
 from node.proxy.peers.pool import LinkPool
 
 
-cdef class PooledSession(Routing):
+cdef class PooledSession(RequestOrder):
     """The base of `Session`, which has `tracking_pool`. The `closers` are called when the client has gone."""
 
     cdef readonly object deps, server
@@ -57,6 +57,7 @@ cdef class PooledSession(Routing):
 
     cdef int _close(self) except -1:
         self._forget_gathered()
+        self.drop_unsent()
         while self.closers:
             self.closers.pop()()
         self.watch = self._scatter = None

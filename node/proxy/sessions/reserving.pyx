@@ -10,6 +10,9 @@ An owner whose signal cannot be relied on is assumed to wait, so those after it 
 all owners for a while if a client's parts have to be released again and again, as with hot keys. A client that connects for each
 request would never find that out, so new clients ask in order for a second after any release at their node.
 
+A request keeps reservations only for a while, its *patience*, as long as another part waits. Then it releases them, so an owner that
+hangs holds up no slots of others. The owners' leases last a node timeout longer: this node may stall between two EXECs.
+
 The part of a split request is sent as a `_PART`, if its owner knows that. Any other part is framed as a transaction. So is a long
 one, which the owner then queues without a copy, and a read in two phases.
 """
@@ -19,13 +22,14 @@ from libc.string cimport memcmp, strlen
 
 from node.base.borrowed cimport bytes_data, bytes_len
 from node.base.clock cimport now_ns
+from node.base.timetable cimport Timetable
 from node.client.queue cimport has_items
 from node.dispatch.call cimport append_bulk, append_length
 from node.engine.core.blob cimport SHARED_BYTES_MIN
 from node.engine.core.buffer cimport append, close
 from node.engine.core.numbers cimport write_integer
 from node.net.streams cimport Stream
-from node.proxy.forwarding.link cimport UNCLAIMED
+from node.proxy.forwarding.link cimport FOR_DISCARD
 from node.proxy.forwarding.splitting cimport ANSWERED, ASKED, UNASKED, Span
 
 cdef enum:
@@ -42,6 +46,7 @@ cdef class Reserving(Pieces):
 
     def __init__(self, Routing session not None):
         self._session, self._requests, self._links = session, session.requests, []
+        self._timer = (<Timetable?> session.deps.timers).new_timer(self._end_patience)
 
     cdef int adopt(self, Link link) except -1 with gil:
         """Call before a link gets its first part. The two then keep each other alive, so parts need no reference counts."""
@@ -118,17 +123,30 @@ cdef class Reserving(Pieces):
 
     # Reservations
 
-    cdef int begin_reserving(self, Mode mode, int64_t lease_ms, bint is_in_order) except -1 nogil:
+    def _end_patience(self):
+        cdef int number
+        for number in range(self.part_count()):
+            self._is_late |= self.part(number).progress == ANSWERED
+        if self._is_late:
+            self.advance()
+        else:
+            self._timer.start(self._session._clients.clock.steady() + self._patience_ms)
+
+    cdef int begin_reserving(self, Mode mode, int64_t patience_ms, bint is_in_order) except -1 nogil:
         """`is_in_order`: no part may be asked twice."""
         cdef char[20] digits
         if self._ranked_version != self._session._owners.version:
             self._rank_links()
         self.sort_parts()
-        self._mode, self._lease_ms, self._failed, self._has_conflict = mode, lease_ms, NULL, False
+        self._mode, self._failed, self._has_conflict, self._is_late = mode, NULL, False, False
+        self._patience_ms = self._lease_ms = patience_ms
+        if mode != KEEP:  # else an expired lease only makes the read begin again
+            self._lease_ms += self._requests.grace_ms
+            self._timer.start(self._session._clients.clock.steady() + patience_ms)
         self.buffers.envelope.size = 0
         if not (self._is_transaction or mode == READ or self._requests.part is None) and self.buffers.text.size < SHARED_BYTES_MIN:
             append_bulk(&self.buffers.envelope, bytes_data(self._requests.part), bytes_len(self._requests.part))
-            append_bulk(&self.buffers.envelope, digits, write_integer(digits, lease_ms))
+            append_bulk(&self.buffers.envelope, digits, write_integer(digits, self._lease_ms))
         self._is_in_order = is_in_order or self._ordered_attempts
         if self._attempts < NEW_ATTEMPTS:
             self._attempts += 1
@@ -136,13 +154,13 @@ cdef class Reserving(Pieces):
         return 0
 
     cdef bint has_reserved(self) except -1 nogil:
-        """Asks and releases parts. True once all are reserved, or else one has `_failed` and all the others are released."""
+        """Asks and releases parts. True once all are reserved, or else all are released because one has `_failed` or is late."""
         cdef int number
         cdef Part* part
         for number in range(self.part_count()):
             if self._failed == NULL and self.part(number).progress == ANSWERED and not self._has_succeeded(self.part(number)):
                 self._failed = self.part(number)
-        cdef bint is_behind = self._failed != NULL
+        cdef bint is_behind = self._failed != NULL or self._is_late
         for number in range(self.part_count()):
             part = self.part(number)
             if is_behind and part.progress == ANSWERED:
@@ -155,6 +173,7 @@ cdef class Reserving(Pieces):
                     return self.has_reserved()
             is_behind |= part.progress == ASKED and part.may_wait
         if not self._missing:
+            self._timer.stop()
             self._count_conflict()
         return not self._missing
 
@@ -162,6 +181,7 @@ cdef class Reserving(Pieces):
         """Its wait might not be signalled if an earlier request on the link waits already."""
         part.may_wait = self._is_in_order or not (<Link> part.link).can_signal() or has_items(&(<Link> part.link)._sent)
         part.is_short = self.buffers.envelope.size and (<Link> part.link).takes_parts
+        (<Link> part.link).is_in_transaction = self._mode != KEEP
         cdef int reply_count = (self.add_prefix() if part.is_short else self.add_opened(part)) + 1
         if part.is_short:
             self.encode_requests(part)
@@ -195,8 +215,9 @@ cdef class Reserving(Pieces):
         part.progress = UNASKED
         if self._mode == KEEP:
             return (<Link> part.link).signal()
-        if not ((<Link> part.link).closing or (part.is_short and not self._has_succeeded(part))):  # a refused `_PART` leaves nothing
-            (<Link> part.link).submit(bytes_data(self._requests.discard), bytes_len(self._requests.discard), 1, UNCLAIMED)
+        if not ((<Link> part.link).closing or (part.is_short and self.reply_kind(part) == c"-")):  # a refused `_PART` leaves nothing
+            (<Link> part.link).submit(bytes_data(self._requests.discard), bytes_len(self._requests.discard), 1, FOR_DISCARD)
+        (<Link> part.link).is_in_transaction = False
         return 0
 
     cdef int release_all(self) except -1 nogil:

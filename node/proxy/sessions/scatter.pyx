@@ -40,7 +40,7 @@ from node.proxy.peers.retries import UNKNOWN, SlotRequest, not_served
 from node.proxy.sessions.gathering import PartFailedError, checked
 
 cdef enum:
-    BYTES_PER_LEASE_MS = 5000  # a long transaction takes a while to reach the later owners
+    BYTES_PER_MS = 5000  # a long transaction takes a while to reach the later owners
     KEPT_LEASE_MS = 500  # if this node dies, writes wait for so long
     TWO_PHASES_MS = 1000  # for so long after a read had to be repeated, its client tries none in one phase
     NS_PER_MS = 1000000
@@ -63,7 +63,6 @@ cdef enum Phase:
     APART
     IN_SLOT  # a watched transaction runs as on any server
     RESERVING
-    RENEWING
     RUNNING
 
 
@@ -74,7 +73,7 @@ ctypedef int (*Stepping)(Scatter scatter) noexcept nogil  # for catching an exce
 cdef class Scatter(Reserving):
     """Serves a client's split requests, WATCH and EXEC, one at a time. A step may raise PartFailedError with the client's reply."""
 
-    cdef int64_t _two_phases_until_ns, _wanted_lease_ms
+    cdef int64_t _two_phases_until_ns, _wanted_patience_ms
     # For one request
     cdef ReplyBatch* _place
     cdef Phase _phase
@@ -83,7 +82,7 @@ cdef class Scatter(Reserving):
     cdef object _watch, _on_done, _first_step, _retry_budget
     cdef dict _redirects  # the node of some slots
     # For one attempt
-    cdef int64_t _began_ns, _since_ns  # the latter: when the leases were last asked for
+    cdef int64_t _began_ns
     cdef uint64_t _version  # of the routes
 
     def __dealloc__(self):
@@ -104,7 +103,7 @@ cdef class Scatter(Reserving):
     def close(self):
         """Call when the client has gone."""
         if self._place == NULL:
-            self._links = []
+            self._links, self._timer = [], None
 
     cdef int begin(self, ReplyBatch* place, bint is_write) except -1 nogil:
         self._place, self._is_write, self._is_untracked = place, is_write, self._session.skips_tracking()
@@ -207,7 +206,13 @@ cdef class Scatter(Reserving):
         """Ends the request with the reply in `encoded`."""
         cdef ReplyBatch* place = self._place
         cdef Buffer* reply = &self.buffers.encoded
-        self._place, self._phase, self._is_transaction, self.asks, self._session.writes_in_rounds = NULL, IDLE, False, False, False
+        cdef int number
+        self._timer.stop()
+        self._phase = IDLE
+        for number in range(self.part_count()):
+            if (<Link> self.part(number).link).is_in_transaction:
+                (<Link> self.part(number).link).reset()
+        self._place, self._is_transaction, self.asks, self._session.writes_in_rounds = NULL, False, False, False
         if self._has_objects:
             with gil:
                 self._watch = self._on_done = self._first_step = self._retry_budget = self._redirects = None
@@ -401,18 +406,19 @@ cdef class Scatter(Reserving):
 
     cdef int _take_in_slot(self) except -1 with gil:
         if (replies := self.replies_of(self.part(0))) is None:
-            return self._end_with(UNKNOWN)
+            return self._end_with(UNKNOWN) if self._is_write else self._end_unwatched()
         return self._end_unwatched() if refusal_in(outcome(replies)) else self._end_with(outcome(replies))
 
     cdef int _reserve(self) except -1 nogil:
         """Begins an attempt. A reservation ends the watch, so a watched part cannot be asked twice."""
-        self._began_ns = self._since_ns = now_ns()
+        self._began_ns = now_ns()
         self._phase, self._version, self._was_attempted = RESERVING, self._session._owners.version, True
         self._session.gathered_bytes = 0  # those of an earlier attempt
         if self._may_read_at_once():
             return self.begin_reserving(KEEP, KEPT_LEASE_MS, False)
-        cdef int64_t lease_ms = self._requests.lease_ms(self._wanted_lease_ms) + self.buffers.text.size // BYTES_PER_LEASE_MS
-        return self.begin_reserving(WRITE if self._is_write else READ, lease_ms, self._watch is not None)
+        cdef int64_t wanted_ms = self._wanted_patience_ms if self._watch is None else self._requests.timeout_ms
+        cdef int64_t patience_ms = self._requests.patience_ms(wanted_ms) + self.buffers.text.size // BYTES_PER_MS
+        return self.begin_reserving(WRITE if self._is_write else READ, patience_ms, self._watch is not None)
 
     cdef bint _may_read_at_once(self) noexcept nogil:
         cdef int number
@@ -426,7 +432,7 @@ cdef class Scatter(Reserving):
     cdef int _take_kept(self) except -1 nogil:
         """Takes the answers to a read in one phase, or repeats it in two."""
         cdef int number
-        cdef bint is_valid = self._failed == NULL and now_ns() - self._since_ns <= KEPT_LEASE_MS // 2 * NS_PER_MS
+        cdef bint is_valid = self._failed == NULL and now_ns() - self._began_ns <= KEPT_LEASE_MS // 2 * NS_PER_MS
         self.release_all()
         if self._failed != NULL and self._is_too_large(self._failed):
             raise PartFailedError(TOO_LARGE)
@@ -438,43 +444,33 @@ cdef class Scatter(Reserving):
         return 0
 
     cdef int _run_reserved(self) except -1 nogil:
-        """Runs all parts if each has at least half of its lease left, and else renews the leases."""
+        """Runs all parts if each has at least half of its lease left."""
         cdef int number
         cdef Part* part
         if self._failed != NULL:
             return self._give_up(self._failed, True)
-        for number in range(self.part_count()):
-            if self.reply_kind(self.part(number)) == c"-":
-                return self._lengthen_lease(self.part(number))
-        cdef int64_t at_ns = now_ns()
-        if at_ns - self._since_ns > self._lease_ms // 2 * NS_PER_MS:
-            self._phase, self._since_ns = RENEWING, at_ns
-            for number in range(self.part_count()):
-                self.add_reserve(self.part(number))
-                self.ask(self.part(number), 1)
-            return 0
+        if self._is_late or now_ns() - self._began_ns > self._lease_ms // 2 * NS_PER_MS:
+            return self._retry_patiently()
         for number in range(self.part_count()):
             part = self.part(number)
             if (<Link> part.link).closing:
                 return self._give_up(part, False)
-        self._phase, self._wanted_lease_ms = RUNNING, 0
+        self._phase, self._wanted_patience_ms = RUNNING, 0
         self._note_writes()
         for number in range(self.part_count()):
+            (<Link> self.part(number).link).is_in_transaction = False
             self.add(self._requests.exec)
             self.ask(self.part(number), 1)
         return 0
 
-    cdef int _lengthen_lease(self, const Part* part) except -1 with gil:
-        """A lease has ended while a later part waited, and would do so again behind a long queue.
-
-        Renewing leases during the wait would instead let a node that hangs hold up the slots of others.
-        """
-        cdef int64_t waited_ms = (self._since_ns - self._began_ns) // NS_PER_MS, shorter_ms = min(self._wanted_lease_ms, waited_ms)
-        self._wanted_lease_ms = 2 * waited_ms
-        if self._requests.lease_ms(shorter_ms) < shorter_ms:  # it had the longest lease, and waited for longer
-            self.release_all()
+    cdef int _retry_patiently(self) except -1 with gil:
+        """With the same patience, a part behind a long queue would be late again."""
+        cdef int64_t waited_ms = (now_ns() - self._began_ns) // NS_PER_MS, shorter_ms = min(self._wanted_patience_ms, waited_ms)
+        self._phase, self._wanted_patience_ms = DIVIDING, 2 * waited_ms
+        self.release_all()
+        if self._requests.patience_ms(shorter_ms) < shorter_ms:  # it had the most patience, and waited for longer
             raise PartFailedError(_IN_USE)
-        return self._give_up(part, False)
+        return 0
 
     cdef int _give_up(self, const Part* failed, bint has_refused) except -1 with gil:
         """Releases the reservations. A refusal without an error means that a watched key has changed."""

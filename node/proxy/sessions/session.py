@@ -45,6 +45,7 @@ _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its k
 class Session(BaseSession):
     written: PendingWrites
     place: Place  # of the latest work
+    has_asked_for_slots = False  # as a cluster client does
     _is_draining = False
 
     def new_written(self) -> PendingWrites:

@@ -133,15 +133,15 @@ def start_cluster(free_port: Callable[[], int]) -> Iterator[Callable[..., Cluste
 
 
 @pytest.fixture
-def start_single(ready_node: Callable[..., Any]) -> Iterator[Callable[[], Callable[[], Connection]]]:
-    """Starts a node outside a cluster, and gives a function that connects to it."""
+def start_single(ready_node: Callable[..., Any]) -> Iterator[Callable[..., Callable[[], Connection]]]:
+    """Starts a node on its own, with the given options, and gives a function that connects to it."""
     connections: list[Connection] = []
 
     def connect(node: Any) -> Connection:
         connections.append(Connection(node.port, node.log))
         return connections[-1]
 
-    yield lambda: partial(connect, ready_node())
+    yield lambda *options: partial(connect, ready_node(*options))
     for each in connections:
         each.socket.close()
 

@@ -50,6 +50,17 @@ def test_a_write_that_takes_too_long_ends_with_its_connection(start_cluster):
     assert writer.socket.recv(100) == b""
 
 
+def test_a_shutdown_waits_for_a_worker_to_read_its_jobs(start_cluster):
+    cluster = start_cluster("--shutdown-timeout", "600")
+    jobs = [b"%d" % number * 100_000 for number in range(100)]
+    worker = cluster.connect(3, ("RPUSH", "a", *jobs))
+    worker.post(*[("LPOP", "a", 10)] * 10)
+    assert worker.socket.recv(1, socket.MSG_PEEK)
+    cluster.admins[3].post(("SHUTDOWN", "NOSAVE"))
+    wait_until(lambda: "Waiting for clients" in (cluster.nodes[3].directory / "node.log").read_text())
+    assert [job for _ in range(10) for job in worker.next()] == jobs
+
+
 def test_an_aborted_shutdown_reopens_the_port(start_cluster):
     cluster = start_cluster(*PATIENCE)
     writer = held_write(cluster)

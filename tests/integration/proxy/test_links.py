@@ -186,3 +186,17 @@ def test_a_busy_script_is_killed_through_its_own_trunk_or_a_new_one(start_cluste
         assert other.ask("SCRIPT", "KILL") == b"OK"
         assert "killed" in client.next()
         assert client.next() is None
+
+
+def test_slow_workers_get_all_jobs(cluster, configure):
+    jobs = [b"%d" % number + LONG[:200_000] for number in range(90)]
+    assert cluster.admins[1].ask("RPUSH", "c", *jobs) == len(jobs)
+    for node in (0, 1):
+        configure(node, "maxmemory-clients", "500kb")
+    pipelines = [[("LPOP", "c", 30)], [("MULTI",), ("LPOP", "c", 30), ("EXEC",)], [("LPOP", "c", 1)] * 30]
+    workers = [cluster.connect(0) for _ in pipelines]
+    for worker, requests in zip(workers, pipelines, strict=True):
+        worker.post(*requests)
+        assert worker.socket.recv(1, socket.MSG_PEEK)
+    counted, framed, single = ([w.next() for _ in each] for w, each in zip(workers, pipelines, strict=True))
+    assert sorted([*counted[0], *framed[2][0], *(job for [job] in single)]) == sorted(jobs)

@@ -94,16 +94,38 @@ def delay_twice(cluster, first_s, second_s):
     return [client.next() for _ in INCREMENTS][-1]
 
 
-def test_a_lease_grows_to_outlast_the_wait_for_a_later_owner(start_cluster):
-    cluster = start_cluster(*ON, "--cluster-proxy-timeout", "10000")  # so the usual lease is 1 s
+def test_the_patience_grows_to_outlast_the_wait_for_a_later_owner(start_cluster):
+    cluster = start_cluster(*ON, "--cluster-proxy-timeout", "10000")  # so the usual patience is 1 s
     assert delay_twice(cluster, 5, 1.5) == [2, 2, 2]
     assert calls(cluster.admins[in_order(cluster)[0]], "multi") == 3, "one to connect, and two attempts"
 
 
-def test_a_transaction_fails_if_no_lease_is_long_enough(start_cluster):
+def test_a_transaction_fails_if_no_patience_is_enough(start_cluster):
     cluster = start_cluster(*ON, "--cluster-proxy-timeout", "2000")
     assert delay_twice(cluster, 3, 4).startswith(f"{ABORTED}: TRYAGAIN")
     assert cluster.connect(3).ask("MGET", *KEYS) == [b"1"] * 3
+
+
+def test_a_connection_goes_on_working_after_an_owner_has_stalled(start_cluster):
+    cluster = start_cluster(*ON, "--cluster-proxy-timeout", "20000", "--enable-debug-command", "yes")
+    first, _, last = in_order(cluster)
+    client = cluster.connect(first, ("MSET", "a", 0, "b", 0, "c", 0))
+    sleeper = cluster.direct(last)
+    sleeper.ask("PING")
+    sleeper.post(("DEBUG", "SLEEP", 3))
+    assert client.ask("MSET", "a", 1, "b", 1, "c", 1) == b"OK"
+    assert [client.ask("GET", key) for key in KEYS] == [b"1"] * 3
+    assert [client.ask("SET", key, 2) for key in KEYS] == [b"OK"] * 3
+    assert [admin.ask("GET", key) for admin, key in zip(cluster.admins, KEYS, strict=False)] == [b"2"] * 3
+
+
+def test_a_request_stays_whole_if_its_node_stalls_between_two_parts(start_cluster):
+    """The node's own part sets off a stall, before the others' EXEC has left."""
+    cluster = start_cluster(*ON, "--cluster-proxy-timeout", "5000", "--enable-debug-command", "yes")
+    client, sleeper = cluster.connect(0, ("MSET", "a", 0, "b", 0, "c", 0)), cluster.direct(0)
+    sleeper.post(("BLPOP", "{b}trigger", 0), ("DEBUG", "SLEEP", 1.5))
+    wait_until(lambda: cluster.admins[0].info("clients")["blocked_clients"] == "1")
+    assert client.pipeline(*transaction("INCR a", "LPUSH {b}trigger 1", "INCR c"))[-1] == [1, 1, 1]
 
 
 def begin_read(cluster, client, owner):

@@ -14,7 +14,7 @@ from waiting import wait_until
 
 from .conftest import running
 
-ON = ("--cluster-proxy-transactions", "yes", "--cluster-proxy-timeout", "600000")  # so leases are long
+ON = ("--cluster-proxy-transactions", "yes", "--cluster-proxy-timeout", "600000")  # so it is patient
 KEYS = "bca"  # of the primaries 0, 1 and 2
 ABORTED = "-EXECABORT Transaction discarded because of"
 
@@ -262,13 +262,23 @@ def test_a_shard_may_take_longer_for_keys_than_the_fences_last(start_cluster):
     assert client.ask("KEYS", pattern) == []
 
 
-def test_a_reservation_expires_and_the_transaction_is_repeated(cluster):
+def test_a_transaction_that_waits_for_long_is_released_and_repeated(cluster):
     client, first = cluster.connect(3), in_order(cluster)[0]
     cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)
     with held_up(cluster, client, INCREMENTS):
         cluster.admins[3].ask("CONFIG", "SET", "cluster-proxy-timeout", 600_000)
         assert cluster.direct(first).ask("INCRBY", KEYS[first], 10) == 10
     assert sorted(client.next()) == [1, 1, 11]
+
+
+def test_a_watched_transaction_outlasts_the_usual_patience(cluster):
+    client, admin = cluster.connect(3, ("WATCH", *KEYS)), cluster.admins[3]
+    admin.ask("CONFIG", "SET", "cluster-proxy-timeout", 5000)  # so that is 0.5 s
+    with held_up(cluster, client, INCREMENTS):
+        admin.ask("CONFIG", "SET", "cluster-proxy-timeout", 600_000)
+        until_s = time.monotonic() + 0.8
+        wait_until(lambda: time.monotonic() > until_s)
+    assert client.next() == [1, 1, 1]
 
 
 def test_a_dead_coordinator_leaves_nothing_behind(start_cluster):
@@ -409,7 +419,7 @@ def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
 
 
 def test_a_long_script_holds_back_no_request_for_another_node(start_cluster):
-    """If that were an EXEC, its lease would end, and only the other parts would run."""
+    """If that were an EXEC, its slots would stay reserved meanwhile."""
     cluster = start_cluster(*ON, "--busy-reply-threshold", "600000")
     script = "while ARGV[1] do end"
     client = cluster.connect(0, ("SET", "a", 1), ("EVAL", script, 1, "b"))
@@ -426,6 +436,17 @@ def test_an_owner_that_dies_after_reserving_leaves_the_outcome_open(start_cluste
     wait_until(lambda: cluster.admins[last].ask("DBSIZE"))
     cluster.nodes[first].kill()
     assert client.next().startswith("-UNCONFIRMED A node failed while this request ran on several shards.")
+
+
+def test_a_watched_read_whose_owner_dies_is_aborted(start_cluster):
+    cluster = start_cluster(*ON)
+    client = cluster.connect(3, ("WATCH", "a"), ("MULTI",), ("GET", "a"))
+    other = cluster.connect(3, ("GET", "b"))
+    cluster.nodes[2].pause()
+    client.post(("EXEC",))
+    other.ask("GET", "b")  # so the EXEC has left
+    cluster.nodes[2].kill()
+    assert client.next() is None
 
 
 def test_keys_on_both_ends_of_a_migration_are_reserved_where_they_are(start_cluster):

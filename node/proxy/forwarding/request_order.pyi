@@ -1,0 +1,3 @@
+from node.proxy.forwarding.routing import Routing
+
+class RequestOrder(Routing): ...
