@@ -24,6 +24,18 @@ from typing import Any
 Value = bytes | None
 
 
+class _Anything:
+    def __eq__(self, other: object) -> bool:
+        return True
+
+    def __hash__(self) -> int:
+        return 0
+
+
+ANYTHING = _Anything()
+"""The result of a write whose reply does not say what was there before, such as a part of MSET."""
+
+
 @dataclass(frozen=True, eq=False)
 class Operation:
     """`result` means nothing while `end_s` is infinite: nobody knows what came of it."""

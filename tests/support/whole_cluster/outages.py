@@ -116,7 +116,7 @@ class Outages:
             symptom
             for symptom in self.symptoms
             if not (self._faults() and symptom.nodes - self.layout.nodes)
-            and not _is_excused(symptom, windows, allowance_s)
+            and not is_excused(symptom, windows, allowance_s)
         ]
 
     def windows(self) -> Iterator[Window]:
@@ -187,7 +187,7 @@ class Outages:
         )
 
 
-def _is_excused(symptom: Symptom, windows: list[Window], allowance_s: float) -> bool:
+def is_excused(symptom: Symptom, windows: list[Window], allowance_s: float) -> bool:
     """`windows` are in the order of their beginnings."""
     windows = [window for window in windows if window.concerns(symptom)]
     if symptom.is_error:

@@ -1,0 +1,1 @@
+"""Stalls, pauses and lagging replicas at default timeouts. tests/whole/README.md has the rules."""

@@ -1,0 +1,47 @@
+"""The test of stalls excuses no more than README.md says."""
+
+from __future__ import annotations
+
+import pytest
+
+from whole_cluster.stalls.excuses import Cause, Excuses, Fault, Kind, Roles, Round, Symptom
+from whole_cluster.stalls.scenario import Setup
+
+BEFORE = [Roles(1, [4], 1), Roles(2, [5], 2), Roles(3, [6], 3)]
+FAILED_OVER = [Roles(4, [1], 7), *BEFORE[1:]]
+ROUND_END_S = 30
+
+
+def fault(cause: Cause, machine: int, begin_s: float, end_s: float) -> Fault:
+    return Fault(cause, machine, (machine - 1) % 3, begin_s, begin_s, end_s)
+
+
+def excused(played: Round, at_s: float, shard: int = 0, allowance_s: float = 0) -> set[Kind]:
+    """For a request of two seconds that a client of node 6 begins then."""
+    excuses = Excuses()
+    excuses.add(played, allowance_s, ROUND_END_S)
+    symptoms = [Symptom(kind, "", frozenset({6}), frozenset({shard}), at_s, at_s + 2) for kind in Kind]
+    return {each.kind for each in symptoms if excuses.cover(each)}
+
+
+def test_a_stall_excuses_only_delays_even_while_the_replica_is_down() -> None:
+    played = Round(Setup(), BEFORE, BEFORE, [fault(Cause.KILL, 4, 9, 20), fault(Cause.STALL, 1, 10, 19)])
+    assert excused(played, 12) == excused(played, 12, allowance_s=60) == {Kind.DELAY}
+    assert not excused(played, 12, shard=1)
+
+
+def test_the_allowance_excuses_no_error_in_the_next_round() -> None:
+    played = Round(Setup(), BEFORE, FAILED_OVER, [fault(Cause.KILL, 1, 10, 12)])
+    assert Kind.INTERRUPTED not in excused(played, 20)
+    assert Kind.INTERRUPTED in excused(played, 20, allowance_s=60)
+    assert Kind.INTERRUPTED not in excused(played, ROUND_END_S + 1, allowance_s=60)
+
+
+@pytest.mark.parametrize(
+    ("appendonly", "cause", "may_lose"),
+    [(True, Cause.KILL, False), (False, Cause.STOP, False), (False, Cause.KILL, True)],
+)
+def test_lag_excuses_a_loss_only_if_no_copy_is_left(appendonly: bool, cause: Cause, may_lose: bool) -> None:
+    faults = [fault(Cause.UNLINK, 4, 10, 19), fault(cause, 1, 18, 20)]
+    played = Round(Setup(appendonly=appendonly), BEFORE, FAILED_OVER, faults)
+    assert (Kind.LOSS in excused(played, 12, allowance_s=10)) == may_lose
