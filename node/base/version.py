@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-SHOAL_VERSION = "0.14.0"
+SHOAL_VERSION = "0.15.0"
 REDIS_VERSION = "8.8.0"
 VALKEY_VERSION = "9.1.0"
