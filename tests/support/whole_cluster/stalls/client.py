@@ -81,6 +81,7 @@ class Client:
         self.machine = machine
         self.shard = shard
         self.symptoms: list[Symptom] = []
+        self.reads_from: set[int] = set()  # the machines whose clients write its keys across shards
         self.failed_s = 0.0  # when a call last had no regular reply
         self._machines, self._rng = machines, rng
         self._connections: dict[int, Connection] = {}
@@ -127,6 +128,8 @@ class Client:
         """Records a symptom that lasts from the first of these requests to the last reply."""
         begin_s, end_s = min(each.begin_s for each in replies), max(each.end_s for each in replies)
         machines = frozenset(each.machine for each in replies)
+        if kind is Kind.DELAY:  # the bound in docs/limits.md
+            machines |= self.reads_from
         self.symptoms.append(Symptom(kind, text, machines, frozenset(shards), begin_s, end_s))
 
     def is_connected_to(self, machine: int) -> bool:

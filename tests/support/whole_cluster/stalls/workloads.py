@@ -286,6 +286,7 @@ class Counters(Workload):
         self._order = self.rng.sample(self.shards, len(self.shards))
         self._keys = {shard: self.key(shard) for shard in self._order}
         self._writer, self._reader = self.client(), self.client()
+        self._reader.reads_from.add(self._writer.machine)
         self._writes: list[Reply] = []
         self._disorders: list[tuple[list[int], Reply]] = []
         self.steps = [self._write, self._read]
