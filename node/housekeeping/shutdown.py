@@ -129,6 +129,7 @@ class ShutdownManager:
                 await self.proxy.drain()
             await self._wait_for_first_file(aborted)  # after the drain, in which a full sync may end
             await self._wait_for_readers(aborted)
+            await self._wait_for_first_file(aborted)  # a full sync may have ended in that wait too
             if not aborted.is_set() and self._prepare():
                 return
 

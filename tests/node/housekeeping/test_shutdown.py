@@ -104,6 +104,20 @@ async def test_it_waits_until_the_first_file_is_written(services, lifecycle, aut
     assert 200 <= trio.current_time() < 200.1
 
 
+async def test_it_waits_for_a_first_file_that_begins_while_replicas_lag(services, lifecycle, autojump_clock):
+    """A primary that is cut off may be replaced during that wait, and then gets a full sync."""
+    services.lagging = ["127.0.0.1:7"]
+    async with trio.open_nursery() as nursery:
+        lifecycle.request_shutdown("because")
+        nursery.start_soon(lifecycle.wait)
+        await trio.sleep(3)
+        services.lagging, services.is_first_base_coming, services.is_starting = [], True, True
+        await trio.sleep(1)
+        assert lifecycle.is_ending
+        services.is_first_base_coming = services.is_starting = False
+    assert 4 <= trio.current_time() < 4.1
+
+
 async def test_a_forced_one_does_not_wait_for_the_first_file(services, lifecycle, autojump_clock):
     services.is_first_base_coming = True
     lifecycle.request_shutdown("because", options=ShutdownOptions(force=True))
