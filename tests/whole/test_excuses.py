@@ -37,6 +37,14 @@ def test_the_allowance_excuses_no_error_in_the_next_round() -> None:
     assert Kind.INTERRUPTED not in excused(played, ROUND_END_S + 1, allowance_s=60)
 
 
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_client_may_notice_a_restart_only_when_its_tcp_gets_through(is_restarted: bool) -> None:
+    faults = [fault(Cause.PAUSE, 6, 10, 17), *[fault(Cause.STOP, 6, 11, 17)] * is_restarted]
+    played = Round(Setup(), BEFORE, BEFORE, faults)
+    assert (Kind.CLOSED in excused(played, 23)) == is_restarted
+    assert not excused(played, 26) - {Kind.DELAY}
+
+
 @pytest.mark.parametrize(
     ("appendonly", "cause", "may_lose"),
     [(True, Cause.KILL, False), (False, Cause.STOP, False), (False, Cause.KILL, True)],

@@ -81,6 +81,11 @@ class Fault:
             return self.end_s - self.begin_s > SHORT_PAUSE_S
         return self.cause in (Cause.STOP, Cause.KILL)
 
+    @property
+    def resent_s(self) -> float:
+        """When a client's TCP gets through after a pause: it has backed off for as long again."""
+        return 2 * self.end_s - self.begin_s + REFUSED_S
+
 
 class Symptom(NamedTuple):
     """If `kind` has several flags, a window for any of them excuses it."""
@@ -122,12 +127,19 @@ class Round:
 
     def windows(self) -> Iterator[Window]:
         for fault in self.faults:
-            if fault.cause is Cause.PAUSE:  # the client's TCP has backed off for as long again
-                end_s = 2 * fault.end_s - fault.begin_s + REFUSED_S
-                yield Window(Kind.DELAY, fault.begin_s, end_s, machines=frozenset({fault.machine}))
+            if fault.cause is Cause.PAUSE:
+                yield from self._of_backoff(fault)
             yield from self._of_failure(fault) if fault.is_failure else self._of_stall(fault)
             if self.setup.durable:
                 yield from self._of_durable_shard(fault)
+
+    def _of_backoff(self, pause: Fault) -> Iterator[Window]:
+        """A client that waits for a reply notices only afterwards that a restart has closed a connection."""
+        yield Window(Kind.DELAY, pause.begin_s, pause.resent_s, frozenset({pause.machine}))
+        for each in self.faults:
+            if each.cause in (Cause.STOP, Cause.KILL):
+                kinds = Kind.CLOSED | Kind.INTERRUPTED
+                yield Window(kinds, each.begin_s, pause.resent_s, frozenset({each.machine}))
 
     def _of_stall(self, fault: Fault) -> Iterator[Window]:
         if fault.cause is not Cause.UNLINK:
