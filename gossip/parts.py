@@ -68,9 +68,9 @@ class Parts:
         self.handshake = Handshake(ctx, self.links, self.copies)
         self._manual = ManualFailover(ctx, self.outgoing)
         self.enrolment = Enrolment(ctx, self.outgoing)
-        self._roles = RoleChanges(ctx, self.outgoing, self._manual, self.enrolment)
-        presence = LivenessCheck(ctx)
         self.lag = ReplicaLag(ctx, self.outgoing)
+        self._roles = RoleChanges(ctx, self.outgoing, self._manual, self.enrolment, self.lag)
+        presence = LivenessCheck(ctx)
         self._voter = Voter(ctx, self.outgoing, presence, self.copies, self.lag)
         self.candidate = Candidate(
             ctx,

@@ -34,6 +34,7 @@ from __future__ import annotations
 from gossip.bus.sender import Sender
 from gossip.context import Context, ManualFailoverState, TimedTask
 from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, ResumeWrites
+from gossip.elections.lag import ReplicaLag
 from gossip.member import Link, Member, lineage_from
 from gossip.messages import Header, ManualFailoverStart, MessageFlag
 from gossip.settings import StreamState
@@ -50,8 +51,11 @@ CATCH_UP_POLL_MS = 10
 class RoleChanges:
     """The transitions of our own role."""
 
-    def __init__(self, ctx: Context, outgoing: Sender, manual: ManualFailover, enrolment: Enrolment) -> None:
+    def __init__(
+        self, ctx: Context, outgoing: Sender, manual: ManualFailover, enrolment: Enrolment, lag: ReplicaLag
+    ) -> None:
         self._ctx = ctx
+        self._lag = lag
         self._outgoing = outgoing
         self._manual = manual
         self._enrolment = enrolment
@@ -68,6 +72,8 @@ class RoleChanges:
         note_winner(ctx, primary)
         ctx.is_taking_over = False
         self._data_ms = self._data_time_ms() if ctx.me.shard_id == primary.shard_id else None
+        if primary is not ctx.me.primary:
+            self._lag.follow(self._data_ms)
         # If the new primary is a former sibling, the open slots propagated within the shard still hold.
         # So do a primary's if it has a record: it may be elected again before it gets the stream.
         if (ctx.me.is_primary and ctx.record is None) or ctx.me.shard_id != primary.shard_id:

@@ -4,7 +4,7 @@ Refused connections and a dark machine bring a verdict within seconds, and a pri
 none (`gossip.elections.succession`). Those ways are for a replica that lacks only the last moment's writes.
 Any other waits as in Redis, so that a primary that returns in time keeps the only copy of its writes.
 
-There are two kinds of evidence. Neither needs a clock, and both lapse when the replica catches up.
+There are three kinds of evidence. None compares two clocks, and all lapse when the replica catches up.
 
 - The primary names a *required offset* to the voters and its replicas, while a replica has not acknowledged
   changes that are LAG_MS old. When it shuts down, it names its last change. A replica below that offset is
@@ -12,6 +12,8 @@ There are two kinds of evidence. Neither needs a clock, and both lapse when the 
   voter passes the offset on, and postpones its vote, which also holds back a replica that is another server.
 - A replica's position has stood still for LAG_MS, and its serving primary reports another offset. This
   needs nothing of the primary, and also covers data of an earlier history, whose offset means nothing.
+- A node turns to a new primary with data that is over LAG_MS old, as after a partition or a stall. It cannot
+  tell for how long that primary has served. After a manual failover, the old primary's data is current.
 
 A manual failover does not wait, unless another server asks for it after the verdict. Nor does a shard whose
 replicas confirm writes: it has stricter rules.
@@ -40,6 +42,7 @@ class ReplicaLag:
         self._seen: tuple[int, int] | None = None  # a replica's position then
         self._still: tuple[int, int] | None = None  # the same, if the look before found it too
         self._missed: tuple[int, int] | None = None  # the position at which our primary left us behind
+        self._followed_ms = 0
 
     def look(self) -> None:
         """Compare our data with the last look's; called with each round of heartbeats."""
@@ -102,6 +105,12 @@ class ReplicaLag:
         if is_serving and self._still is not None:
             self._missed = None if header.offset == self._still[1] else self._still
 
+    def follow(self, data_ms: int | None) -> None:
+        """We turn to another primary; `data_ms` is when our data was last current."""
+        self._followed_ms = self._ctx.now_ms
+        if data_ms is not None and self._ctx.now_ms - data_ms > LAG_MS:
+            self._missed = self._position()
+
     # elections
 
     @property
@@ -124,4 +133,6 @@ class ReplicaLag:
     def wait_ends_ms(self, primary: Member) -> int:
         """When the node timeout would have brought the verdict on this failed primary."""
         missed_ms = min(primary.ping_sent_ms or primary.failed_ms, primary.failed_ms)
+        if primary is self._ctx.me.primary:  # an earlier silence may have been our own partition
+            missed_ms = max(missed_ms, self._followed_ms)
         return missed_ms + self._ctx.settings.node_timeout_ms

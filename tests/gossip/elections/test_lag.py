@@ -64,6 +64,62 @@ def test_a_primary_that_returns_in_time_keeps_its_writes(lag: str, end: str, see
     assert life.host.has(history, offset)
 
 
+@pytest.mark.parametrize("is_killed_first", [False, True])
+@pytest.mark.parametrize(
+    ("node", "away", "for_ms"),
+    [(1, "cut off", 5_000), (1, "cut off", 30_000), (1, "stalled", 30_000), (7, "cut off", 5_000)],
+)
+def test_a_node_that_has_missed_a_failover_is_behind(
+    node: int, away: str, for_ms: int, is_killed_first: bool
+) -> None:
+    """Node 1 is the old primary, and node 7 its second replica. The successor dies before they sync."""
+    cluster = formed(replicas=1 if node == 1 else 2)
+    life, successor = break_stream(cluster, node), cluster.core(4).state.me
+    if away == "stalled":
+        cluster.pause(node)
+    else:
+        cluster.partition([[node]])
+    if node != 1:
+        cluster.crash(1)
+    cluster.advance(for_ms)
+    assert successor.is_primary
+
+    def comes_back() -> None:
+        cluster.heal()
+        cluster.resume(node)
+
+    def follows() -> bool:
+        primary = life.core.state.me.primary
+        return primary is not None and primary.node_id == successor.node_id
+
+    if not is_killed_first:
+        comes_back()
+        assert cluster.advance_until(follows, 5_000, step_ms=5)
+        cluster.advance(500)
+    cluster.crash(4)
+    history, offset = cluster[4].past_on_disk[-1][0], cluster[4].offset_on_disk
+    comes_back()
+    cluster.advance(TIMEOUT_MS // 2)
+    life.host.reach = life.replication_source
+    assert cluster.settle(TIMEOUT_MS * 4) is None
+    assert life.host.has(history, offset)
+
+
+@pytest.mark.parametrize(("is_planned", "within_ms"), [(True, 300), (False, TIMEOUT_MS + 500)])
+def test_an_old_primary_replaces_a_successor_that_stays_down(is_planned: bool, within_ms: int) -> None:
+    cluster = formed()
+    break_stream(cluster, 1)
+    if is_planned:
+        assert cluster.try_failover(4)
+    else:
+        cluster.partition([[1]])
+        cluster.advance(5_000)
+        cluster.heal()
+    assert cluster.advance_until(lambda: not is_primary(cluster, 1), 5_000, step_ms=5)
+    cluster.crash(4)
+    assert cluster.advance_until(lambda: is_primary(cluster, 1), within_ms)
+
+
 def test_a_replica_needs_no_word_from_a_primary_that_is_another_server(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
