@@ -11,6 +11,7 @@ writes it accepted would be lost. So it waits, from the moment when nothing else
 
 A replica follows once it has asked for the stream. It is gone if it has failed or refuses connections, but
 not within START_MS of our own start: nodes that are started together do not listen at the same instant.
+A failed member of the shard counts as a replica: it may be the primary that we replaced, and follow us now.
 
 An empty primary has more at stake. It waits twice as long, a replica must have loaded its empty data set
 (`Host.replicas_in_step`), and only a failed one is gone.
@@ -20,7 +21,7 @@ from __future__ import annotations
 
 from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
-from gossip.member import Member
+from gossip.member import Member, same_shard
 
 EMPTY_LIMIT_TIMEOUTS = 2
 MIN_LIMIT_MS = 5_000
@@ -38,12 +39,14 @@ class DataLoss:
         self._ctx = ctx
         self._wanted = self._is_empty = False
         self._began_ms = self._until_ms = 0
+        self._failed: set[Member] = set()
 
     def begin(self, *, is_empty: bool = True) -> None:
         """Start waiting for the replicas. Where they confirm writes, other rules guard against old files."""
         ctx = self._ctx
         is_durable = ctx.settings.confirming_replicas or ctx.record
-        if ctx.me.owns_slots and ctx.me.replicas and (is_empty or not is_durable):
+        self._failed = {each for each in ctx.state.others() if each.failed and same_shard(each, ctx.me)}
+        if ctx.me.owns_slots and (ctx.me.replicas or self._failed) and (is_empty or not is_durable):
             self._wanted, self._is_empty, self._began_ms = True, is_empty, ctx.now_ms
             ctx.recheck()
 
@@ -58,7 +61,7 @@ class DataLoss:
         if not self._until_ms:
             self._start_waiting()
         following = ctx.host.replicas_in_step() if self._is_empty else ctx.host.replicas_attached()
-        if following >= sum(not self._is_gone(replica) for replica in ctx.me.replicas):
+        if following >= sum(not self._is_gone(replica) for replica in self._failed.union(ctx.me.replicas)):
             ctx.log(LogLevel.NOTICE, "No replica has more data than this master, so it starts serving.")
             self._end()
             return False

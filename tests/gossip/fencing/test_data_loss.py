@@ -59,6 +59,18 @@ def test_a_replica_that_takes_over_ends_the_wait(cluster: InstantCluster) -> Non
     assert replica.core.ok
 
 
+def test_the_primary_that_it_has_replaced_counts_as_a_replica(cluster: InstantCluster) -> None:
+    """That one may be back by now, with the only copy of the data."""
+    a, _b, _c, successor, *_ = cluster.cluster(3, replicas=1)
+    cluster.isolate(a)
+    cluster.until(lambda: successor.me.is_primary, 10_000)
+    again = come_back_empty(cluster, successor)
+    cluster.heal()
+    until_it_waits(cluster, again)
+    again.host.in_step = 1
+    cluster.until(lambda: again.core.ok, 200)
+
+
 def test_the_wait_is_bounded(cluster: InstantCluster) -> None:
     """Five seconds, or two node timeouts if these are longer."""
     for node_timeout_ms, limit_ms in ((1_000, 5_000), (4_000, 8_000)):
