@@ -53,3 +53,11 @@ def test_lag_excuses_a_loss_only_if_no_copy_is_left(appendonly: bool, cause: Cau
     faults = [fault(Cause.UNLINK, 4, 10, 19), fault(cause, 1, 18, 20)]
     played = Round(Setup(appendonly=appendonly), BEFORE, FAILED_OVER, faults)
     assert (Kind.LOSS in excused(played, 12, allowance_s=10)) == may_lose
+
+
+@pytest.mark.parametrize("appendonly", [False, True])
+def test_a_killed_successor_loses_its_writes_only_without_an_aof(appendonly: bool) -> None:
+    faults = [fault(Cause.PAUSE, 1, 10, 19), fault(Cause.KILL, 4, 18, 20)]
+    played = Round(Setup(appendonly=appendonly), BEFORE, FAILED_OVER, faults)
+    assert (Kind.LOSS in excused(played, 15)) != appendonly
+    assert Kind.LOSS not in excused(played, 7)

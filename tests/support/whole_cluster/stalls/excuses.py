@@ -189,9 +189,20 @@ class Round:
         primary = self.before[shard].primary
         return [each for each in self.faults if each.machine == primary and each.is_failure]
 
+    def kills_of_successors(self, shard: int) -> list[Fault]:
+        """Those of replicas that may have replaced their failed primary by then."""
+        failed_s = min((each.begin_s for each in self.failures_of_primary(shard)), default=math.inf)
+        replicas = self.before[shard].replicas if self.has_failed_over(shard) else []
+        kills = [each for each in self.faults if each.cause is Cause.KILL and each.machine in replicas]
+        return [each for each in kills if each.begin_s > failed_s]
+
     def losses(self, allowance_s: float) -> Iterator[Window]:
         """They include the allowance. A durable shard has none, and neither has a stop in good order."""
         for shard in () if self.setup.durable else range(self.setup.shards):
+            for kill in self.kills_of_successors(shard):  # without an AOF, it may have had the only copy
+                since = kill if self.setup.appendonly else self.failures_of_primary(shard)[0]
+                begin_s = since.begin_s - IN_FLIGHT_S - allowance_s / STEPS
+                yield Window(Kind.LOSS, begin_s, kill.struck_s, shards=frozenset({shard}))
             for fault in self.failures_of_primary(shard):
                 shards, lagging = frozenset({shard}), self._lagging(fault)
                 if fault.cause is Cause.KILL:  # the AOF lacks the writes made during an fsync

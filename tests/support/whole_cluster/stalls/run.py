@@ -136,20 +136,23 @@ class Run:
                 yield f"the primary of shard {shard} has not failed, but {before} has become {after}"
 
     def _unkept_writes(self, played: Round) -> Iterator[str]:
-        """A primary that is killed without an AOF has nothing to keep."""
+        """A primary that is killed without an AOF has nothing to keep. The same goes for its successor."""
         for ledger in self._workloads:
             if not (isinstance(ledger, Ledger) and ledger.lost and played.has_failed_over(ledger.shard)):
                 continue
-            machine, faults = played.before[ledger.shard].primary, played.failures_of_primary(ledger.shard)
-            is_killed = any(fault.cause is Cause.KILL for fault in faults)
+            faults = played.failures_of_primary(ledger.shard) + played.kills_of_successors(ledger.shard)
             note(f"shard {ledger.shard} has lost {ledger.lost}")
-            if is_killed and not played.setup.appendonly:
+            if any(fault.cause is Cause.KILL for fault in faults) and not played.setup.appendonly:
                 continue
-            kept = self._machines.kept_bytes(machine)
+            machines = {fault.machine for fault in faults}
+            paths = [each[0] for each in map(self._machines.kept, machines) if each]
+            kept = b"".join(map(self._machines.kept_bytes, machines))
             if missing := [value for value in ledger.lost if value not in kept]:
-                yield f"node {machine} keeps {self._machines.kept(machine)}, without the lost {missing}"
-            elif str(self._machines.kept(machine)[0]) not in (findings := self._machines.findings()):
-                yield f"ctl cluster check does not name the kept files of node {machine}: {findings}"
+                yield f"the nodes {machines} keep {paths}, without the lost {missing}"
+                continue
+            findings = self._machines.findings()
+            if unnamed := [path for path in paths if str(path) not in findings]:
+                yield f"ctl cluster check does not name the kept files {unnamed}: {findings}"
 
     def _are_copies_equal(self) -> bool:
         digests = [
