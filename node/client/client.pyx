@@ -445,7 +445,7 @@ cdef class Client:
 
     def shared_output_bytes(self):
         """Those of them that are not copies: see node.engine.core.blob."""
-        return self.output.shared_bytes + self.held.output.shared_bytes
+        return _value_bytes(&self.output) + _value_bytes(&self.held.output)
 
     def output_parts(self):
         """The number of pieces waiting to be sent."""
@@ -533,6 +533,16 @@ cdef class Client:
         self.closing = True
         self.main_loop.watch(self, self.events & WRITABLE)
         self.schedule()
+
+
+cdef size_t _value_bytes(const Output* output) noexcept nogil:
+    """Its bytes in blobs that are, or were, a key's value."""
+    cdef size_t size = 0
+    chunk = output.first if output.shared_bytes else NULL
+    while chunk != NULL:
+        size += 0 if chunk.blob == NULL or chunk.blob.is_copy else chunk.end - chunk.start
+        chunk = chunk.next
+    return size
 
 
 cdef inline void _await_batch(Client client, ReplyBatch* batch) noexcept nogil:

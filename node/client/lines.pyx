@@ -146,7 +146,7 @@ def not_at_rest(clients):
 
 
 def sum_shared_output(clients):
-    """The sum of their `shared_output_bytes`."""
+    """At least the sum of their `shared_output_bytes`."""
     cdef Client client
     cdef size_t size = 0
     for client in clients:
