@@ -7,6 +7,7 @@ when a batch is released, and whether an error replaces its replies.
 
 A forwarded request has a batch of its own with an empty reply, which the real one replaces (`node.proxy.forwarding.reply_order`).
 So does the count of a PUBLISH (`node.cluster.receipts`), which may lie within the held reply to an EXEC.
+A replacement that a batch has before its release is the beginning of a reply, and waits only for the earlier ones.
 
 All of this is exempt from maxmemory, and needs the node's lock.
 """
@@ -140,8 +141,12 @@ cdef void release_held(HeldOutput* held, Output* output) noexcept nogil:
         move_output(&held.output, output, held.output.size)
         _close_writes(held)
         at = 0
-    elif at > held.first:
+    elif at > held.first or writes[at].batch.replacement.size:
         move_output(&held.output, output, max(writes[at].start, held.output.consumed) - held.output.consumed)
+        if writes[at].batch.replacement.size:
+            if not writes[at].is_error:
+                append_output(output, writes[at].batch.replacement.start, writes[at].batch.replacement.size)
+            close(&writes[at].batch.replacement)
         if at > count // 2:
             held.writes.size = (count - at) * sizeof(Write)
             memmove(writes, writes + at, held.writes.size)

@@ -23,7 +23,7 @@ cdef extern from "<sys/ioctl.h>" nogil:
 cdef enum:
     BACKLOG_BYTES = 65536
 
-cdef bint _is_on = False  # the node's lock guards it
+cdef bint _is_on = False, _are_writes_paused = False  # the node's lock guards them
 cdef Block _BEHIND = Block(POSTPONED, None, None, None, retry=True, may_time_out=False)
 BEHIND = _BEHIND
 
@@ -42,8 +42,18 @@ cdef bint wait_if_behind(ClientTable clients, Client client, size_t input_bytes)
     if _is_on:
         clients.start_block(client, _BEHIND)
         with gil:
-            wait_for_reader(client, _Waiter(clients, client))
+            wait_for_reader(client, _Waiter(clients, client, False))
     return _is_on
+
+
+cdef bint wait_if_paused(ClientTable clients, Client client) except -1 nogil:
+    """Call before a write is forwarded, since its reply needs memory here too. Returns whether it has blocked the client."""
+    if not _are_writes_paused:
+        return False
+    clients.start_block(client, _BEHIND)
+    with gil:
+        wait_for_reader(client, _Waiter(clients, client, True))
+    return True
 
 
 cdef inline bint _is_behind(Client client, size_t output_bytes, size_t input_bytes) noexcept nogil:
@@ -66,26 +76,30 @@ def would_lose_replies(Client client not None):
     return client.postponed is not None and not ioctl(client.fd, TIOCOUTQ, &size) and size > 0
 
 
-def pace(clients, *, bint is_on):
-    """Records whether clients are still over the budget, after it has been enforced."""
-    global _is_on
+def pace(clients, *, bint is_over, bint are_writes_paused):
+    """Records whether clients are still over the budget, and whether writes pause for them, after it has been enforced."""
+    global _is_on, _are_writes_paused
     cdef Client client
-    for client in clients if _is_on and not is_on else ():
+    cdef bint is_on = is_over or are_writes_paused
+    for client in clients if _is_on > is_on or _are_writes_paused > are_writes_paused else ():
         if client.block == <void*> _BEHIND:
             client.schedule()
-    _is_on = is_on
+    _is_on, _are_writes_paused = is_on, are_writes_paused
 
 
 cdef class _Waiter:
     cdef ClientTable _clients
     cdef Client _client
+    cdef bint _is_write
 
-    def __cinit__(self, ClientTable clients, Client client):
-        self._clients, self._client = clients, client
+    def __cinit__(self, ClientTable clients, Client client, bint is_write):
+        self._clients, self._client, self._is_write = clients, client, is_write
 
     def try_resume(self):
         """Waits for half of the backlog to go, since each pause moves the rest of the input."""
         if self._client.block == <void*> _BEHIND:
+            if self._is_write and _are_writes_paused:
+                return False
             if _is_on and _is_behind(self._client, 2 * self._client.unsent_bytes(), self._client.input.size):
                 return False
             self._clients.stop_block(self._client)

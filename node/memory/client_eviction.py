@@ -82,7 +82,7 @@ class ClientEviction:
             sizes = self._sizes(self._kept_bytes, is_owed=False)
             total_bytes = self._evict_largest(sizes, lambda size: size > limit_bytes)
             total_bytes += sum(size for size, _ in self._sizes(self._kept_bytes, is_owed=True))
-        pace(self._clients, is_on=total_bytes > limit_bytes or self._paused_at_bytes > 0)
+        pace(self._clients, is_over=total_bytes > limit_bytes, are_writes_paused=self._paused_at_bytes > 0)
         allow_growth(max(limit_bytes - total_bytes, 0) if limit_bytes else None)
 
     def _pause_if_short(self) -> None:

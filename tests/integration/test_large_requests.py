@@ -228,9 +228,10 @@ def test_a_proxy_port_refuses_replies_of_other_nodes_that_do_not_fit(free_port):
                 for keys in ([b"a", b"b"], [b"a", b"a"]):
                     assert client.call(b"MGET", *keys * 60) == refused
                     assert client.call(b"MGET", *keys).count(value) == 2
-            for counter in (b"{a}n", b"{b}n"):
+            whole = b"*2\r\n:1\r\n*120\r\n" + b"$%d\r\n%b\r\n" % (MB, value) * 120  # one owner's is streamed
+            for counter, reply in ((b"{a}n", whole), (b"{b}n", refused)):
                 client.send([[b"MULTI"], [b"INCR", counter], [b"MGET", *[b"a"] * 120], [b"EXEC"]])
-                assert [client.receive() for _ in range(4)][-1] == refused
+                assert [client.receive() for _ in range(4)][-1] == reply
                 assert client.call(b"GET", counter) == b"$1\r\n1\r\n"
             admin.call(b"CONFIG", b"SET", b"client-output-buffer-limit", b"normal 8mb 0 0")
             client.send([[b"MGET", b"b", *[b"a"] * 120]])

@@ -56,6 +56,7 @@ cdef class Link(Client):
     cdef int _frame_count
     cdef bint _is_paused
     cdef bint _is_discarding  # the rest of the current frame
+    cdef bint _is_streaming  # the current frame has begun to move to its place
     cdef readonly Client origin
     cdef public object node, pool
     cdef public bint was_ready  # its pool has offered it for requests
@@ -80,6 +81,7 @@ cdef class Link(Client):
     cdef bint can_signal(self) noexcept nogil
     cdef int signal(self) except -1 nogil
     cdef int _buffer_long(self, const char* data, size_t size) except -1 nogil
+    cdef int _stream(self, ReplyBatch* place, const char* data, size_t size) except -1 nogil
     cdef bint _has_room(self, const Sent* sent, size_t size) except -1 with gil
     cdef void _clear_frames(self) noexcept nogil
     cdef int _announce(self, size_t size) except -1 with gil

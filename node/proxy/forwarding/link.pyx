@@ -7,14 +7,15 @@ The event loop reads and writes it like a client. Replies come in the order of t
 **State.** Between two requests of its client, a link's far end is in no transaction, and owes no reply. A link that may be in
 any other state is `reset`: it is closed, and a new one takes its place.
 
-**Flow control.** At its own node a long reply only refers to the value, whereas here it is a copy. So a link that brings
-long replies *pauses* while its client has a backlog. Short replies are copies anywhere, and are always taken.
+**Flow control.** Long replies, and those to writes, are best left at their own node (`node.client.pacing`). So a link that brings
+them *pauses* while its client has a backlog. A write's long reply is *streamed*: passed on as it arrives. Losing the link midway
+closes the client.
 
 A client may write all its requests before it reads. So its input is buffered while a link is paused, even if it is stalled.
 If that input grows too long, the links resume, and only the client's output limit bounds the backlog.
 
-**Memory.** Requests are exempt from maxmemory, and so are replies from here to the client's socket. A reply that
-outgrows the free memory is discarded as it arrives, and an error takes its place. One above the output limit closes the client.
+**Memory.** Requests and replies are exempt from maxmemory. An error replaces a reply that is not streamed and
+outgrows the free memory. One above the output limit closes the client.
 """
 
 from libc.stdint cimport int64_t
@@ -47,6 +48,8 @@ cdef enum:
     COPIED_BYTES_MAX = 16384  # a longer reply is given away with its buffer
     BACKLOG_BYTES_MAX = 1 << 18
     READ_AHEAD_BYTES_MAX = 32 << 20
+    UNPAUSED_BYTES_MAX = 512  # of a write's reply; a client awaits too few of those for them to matter
+    LINE_END_BYTES = 2
     COUNTED_BYTES_MAX = 512  # a longer reply is exempt while the session holds it
     KEPT_FRAME_BYTES_MAX = 4096  # an idle link's buffer counts toward maxmemory
     FORWARDED_BYTES = 128  # a `Forwarded`, and its entries in the session's lists
@@ -75,7 +78,9 @@ cdef class Forwarded(Place):
         free_exempt(self._request)
 
     def take_request(self):
-        """Returns the encoded request, once."""
+        """Returns the encoded request, once, for the session to repeat it."""
+        if self.is_write and order_of(self.batch) != NULL:
+            (<ReplyOrder> order_of(self.batch)).write_place = self.batch
         request = exempted(self._request[:self._request_bytes])
         free_exempt(self._request)
         self._request, self._request_bytes = NULL, 0
@@ -175,6 +180,8 @@ cdef class Link(Client):
         """Reports the requests of a link that has been closed."""
         cdef Sent* sent
         self._clear_frames()
+        if self._is_streaming:
+            self.origin.close("the connection to another node was lost in the middle of a reply")
         while has_items(&self._sent):
             sent = _take_oldest(self)
             if _is_for_receiver(sent):
@@ -195,14 +202,15 @@ cdef class Link(Client):
                         return size
                 if self._is_discarding:
                     pass
-                elif self._frames.size + more < SHARED_BYTES_MIN:
+                elif self._frames.size + more < SHARED_BYTES_MIN and not self._is_streaming:
                     append(&self._frames, data + at, more)
                 elif more:
                     self._buffer_long(data + at, more)
                     if self.closing:
                         return size
                 at += more
-                is_long |= self._frames.size >= SHARED_BYTES_MIN
+                if self._frames.size > UNPAUSED_BYTES_MAX:
+                    is_long |= self._frames.size >= SHARED_BYTES_MIN or (has_items(&self._sent) and _oldest(self).is_write)
                 if is_inside(&self._scanner):
                     break
                 self._take_frame()
@@ -210,7 +218,7 @@ cdef class Link(Client):
             self.depth -= 1
         if self.has_stream:
             (<Stream> self.socket).bulk_bytes = self._scanner.bulk_bytes
-        if is_long and not self._is_paused and self._must_pause():
+        if (is_long or self._is_streaming) and not self._is_paused and self._must_pause():
             self._pause()
         return at
 
@@ -221,17 +229,36 @@ cdef class Link(Client):
         cdef const Sent* sent = NULL
         cdef char kind = self._frames.start[self._frame_at] if self._frames.size > self._frame_at else data[0]
         if kind != c">" and has_items(&self._sent) and self.on_long_reply is None:
-            sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
+            sent = _oldest(self)
+        if self._is_streaming or (sent != NULL and self._frames.size - self._frame_at > BACKLOG_BYTES_MAX and _write_place(self)):
+            return self._stream(_write_place(self), data, size)
         if sent != NULL and sent.place == NULL and order != NULL:
             total = (<ReplyOrder> order).gathered_bytes + size
             (<ReplyOrder> order).gathered_bytes = total
         if sent != NULL and total % LARGE_BYTES < size and not self._has_room(sent, total):
             self._is_discarding = True
-            return _replace_frame(self)
+            return _replace_frame(self, bytes_data(_TOO_LARGE), bytes_len(_TOO_LARGE))
         if self.on_long_reply is None:  # else its owner accounts for the reply
             exempt_buffer(&self._frames)
         append(&self._frames, data, size)
         return 0
+
+    cdef int _stream(self, ReplyBatch* place, const char* data, size_t size) except -1 nogil:
+        """Moves the current frame and `data` to the place, but for two bytes. So the last line end stands for the whole reply.
+
+        The place outgrows a stream's window only if the link may not pause.
+        """
+        self._is_streaming = True
+        if place == NULL or (place.replacement.size > 2 * LARGE_BYTES and not can_allocate(place.replacement.size)):
+            return self.reset()
+        cdef Buffer* reply = &place.replacement
+        exempt_buffer(reply)
+        append(reply, self._frames.start + self._frame_at, self._frames.size - self._frame_at)
+        append(reply, data, size)
+        reply.size -= LINE_END_BYTES
+        self.origin.blocks_remotely = False  # from now on, pushes follow the reply
+        (<ReplyOrder> order_of(place)).flush_soon()
+        return _replace_frame(self, reply.start + reply.size, LINE_END_BYTES)
 
     cdef bint _has_room(self, const Sent* sent, size_t size) except -1 with gil:
         """Whether a reply may grow beyond this size. One that is given away with its buffer needs no copies."""
@@ -263,8 +290,8 @@ cdef class Link(Client):
         cdef void* order = <void*> self.origin.proxy
         if self.closing or not has_items(&self._sent) or self.origin.proxy is None:
             return False
-        cdef const Sent* sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
-        cdef ReplyBatch* place = sent.place
+        cdef const Sent* sent = _oldest(self)
+        cdef ReplyBatch* place = _write_place(self) if self._is_streaming else sent.place
         cdef bint is_working = (<ReplyOrder> order).is_exclusive and not (<ReplyOrder> order).is_recovering
         if place == NULL and (is_working or sent.part == FOR_BATCH):
             return False  # the session's own work may hold something that other clients wait for
@@ -273,6 +300,8 @@ cdef class Link(Client):
         backlog = backlog_of(&self.origin.held, place)
         if self.origin.output.size + backlog.ready_bytes > BACKLOG_BYTES_MAX:
             return True
+        if self._is_streaming and place != NULL and not backlog.is_waiting:  # so the client costs no more than a stream's window
+            return self.origin.output.size or place.replacement.size
         if not backlog.is_waiting or backlog.waiting_bytes <= BACKLOG_BYTES_MAX or (<ReplyOrder> order).is_recovering:
             return False
         return not self._submitted
@@ -295,12 +324,12 @@ cdef class Link(Client):
         return 0
 
     cdef int _take_frame(self) except -1 nogil:
-        self._is_discarding = False
+        self._is_discarding = self._is_streaming = False
         if self._frames.start[self._frame_at] == c">":
             return self._take_push()
         if not has_items(&self._sent):
             return self.reset() if self.on_push is None else self._take_push()
-        cdef Sent* sent = (<Sent**> (self._sent.items.start + self._sent.first))[0]
+        cdef Sent* sent = _oldest(self)
         cdef const char* frame = self._frames.start + self._frame_at
         cdef size_t size = self._frames.size - self._frame_at
         self._frame_count += 1
@@ -378,12 +407,20 @@ cdef class Link(Client):
         return give_back(sent, replies)
 
 
-cdef int _replace_frame(Link link) noexcept nogil:
-    """Puts the error in the place of the current frame, and frees the rest of the buffer."""
-    cdef size_t size = link._frame_at + bytes_len(_TOO_LARGE)
-    link._frames = Buffer(<char*> resized(link._frames.start, size), link._frame_at, size)
-    append(&link._frames, bytes_data(_TOO_LARGE), bytes_len(_TOO_LARGE))
+cdef int _replace_frame(Link link, const char* data, size_t size) noexcept nogil:
+    """Puts `data` in the place of the current frame, and frees the rest of the buffer."""
+    link._frames = Buffer(<char*> resized(link._frames.start, link._frame_at + size), link._frame_at, link._frame_at + size)
+    append(&link._frames, data, size)
     return 0
+
+
+cdef ReplyBatch* _write_place(Link link) noexcept nogil:
+    """The place for the current frame, if that is the reply to a write of a client that is still there; else NULL."""
+    cdef const Sent* sent = _oldest(link)
+    cdef void* order = _awaiting(link.origin)
+    if order == NULL or not link.origin.is_connected or link._frame_count < sent.reply_count - 1:
+        return NULL
+    return (<ReplyOrder> order).write_place if sent.place == NULL else sent.place if sent.is_write else NULL
 
 
 cdef inline Py_ssize_t _sent_bytes(const Sent* sent) noexcept nogil:
@@ -405,6 +442,10 @@ cdef Sent* take_sent(Queue* queue) noexcept nogil:
     cdef Sent* sent = <Sent*> dequeue(queue)
     count_transit(&_transit_bytes, -_sent_bytes(sent))
     return sent
+
+
+cdef inline Sent* _oldest(Link link) noexcept nogil:
+    return (<Sent**> (link._sent.items.start + link._sent.first))[0]
 
 
 cdef inline Sent* _take_oldest(Link link) noexcept nogil:

@@ -22,6 +22,7 @@ cdef class ReplyOrder(Forwarder):
     cdef size_t _kept_bytes  # of those that links have handed over
     cdef bint is_exclusive  # no further request begins until none is awaited
     cdef bint is_recovering  # a request was not served: all outcomes go to Python until none is in flight
+    cdef ReplyBatch* write_place  # of a write that the session sends itself, and whose reply it passes on unchanged; or NULL
     cdef int64_t reads_expire_ns  # a batch of reads is repeated unless its first reply is taken by then; else 0
 
     cdef ReplyBatch* reserve(self, Call call) noexcept nogil
@@ -29,6 +30,7 @@ cdef class ReplyOrder(Forwarder):
     cdef void end_stall(self) noexcept nogil
     cdef void keep(self, size_t size) noexcept nogil
     cdef void _forget_gathered(self) noexcept nogil
+    cdef void flush_soon(self) noexcept nogil
     cdef void _answered(self) noexcept nogil
     cdef bint have_reads_expired(self) noexcept nogil
     cdef int take_grant(self) except -1 nogil

@@ -57,17 +57,21 @@ cdef class ReplyOrder(Forwarder):
             count_exempt(-<Py_ssize_t> self._kept_bytes)
         self.gathered_bytes = self._kept_bytes = 0
 
+    cdef void flush_soon(self) noexcept nogil:
+        self.client.schedule()
+        if not is_parallel and self.client.main_loop.is_parked:
+            self.client.main_loop.wake()
+
     cdef void _answered(self) noexcept nogil:
         self._forget_gathered()
-        self.client.schedule()
+        self.write_place = NULL
+        ReplyOrder.flush_soon(self)
         if <size_t> self.awaited == queue_length(&self.unsent) + 1:
             self.is_exclusive, self.is_recovering, self.reads_expire_ns = False, False, 0
         if self.awaited == 1:
             self.sent_bytes, self.client.blocks_remotely = 0, False
             self.end_stall()
         poke_int(&self.awaited, self.awaited - 1)
-        if not is_parallel and self.client.main_loop.is_parked:
-            self.client.main_loop.wake()
 
     cdef bint have_reads_expired(self) noexcept nogil:
         """Call for each reply. One that comes in time shows that all requests have left in time."""

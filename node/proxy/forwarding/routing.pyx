@@ -13,7 +13,7 @@ from node.base.borrowed cimport bytearray_data, bytes_data, bytes_len
 from node.base.parallel cimport ensure_node_lock
 from node.client.client cimport Client
 from node.client.modes cimport NO_SLOT, Transaction, queued_count
-from node.client.pacing cimport wait_for_reader
+from node.client.pacing cimport wait_for_reader, wait_if_paused
 from node.client.table cimport ClientTable
 from node.dispatch.checks cimport ADMITTED, BLOCKED, QUEUED, REJECTED, SERVED, TAKEN, needs_one_shard
 from node.engine.core.buffer cimport append
@@ -203,6 +203,8 @@ cdef class Routing(ReplyOrder):
         ensure_node_lock()
         if self.awaited and (self.is_exclusive or self._is_full() or blocks):  # a hang-up ends a blocked client at once
             return self.stall(call)
+        if _is_write(call) and wait_if_paused(self._clients, self.client):
+            return BLOCKED
         cdef size_t size = call.request_bytes if self.client.transaction == NULL else spliced_bytes(&self.client.transaction.encoded)
         if size > LARGE_BYTES and not call.has_memory(COPIES * size if self._link_for(slot) == NULL else size + size // 2):
             return REJECTED
@@ -261,6 +263,9 @@ cdef class Routing(ReplyOrder):
             with gil:
                 wait_for_reader(self.client, self)
             return BLOCKED
+        cdef bint is_write = _is_write(call)
+        if is_write and wait_if_paused(self._clients, self.client):
+            return BLOCKED
         if not call.has_memory(
             <size_t> call.key_count * KEY_BYTES + COPIES * call.size_on_wire() if transaction == NULL
             else queued_count(transaction) * KEY_BYTES + COPIES * transaction.size_bytes
@@ -270,7 +275,6 @@ cdef class Routing(ReplyOrder):
         if self._scatter is None:
             with gil:
                 self._scatter = self.new_scatter()
-        cdef bint is_write = _is_write(call)
         self._scatter.open()
         if transaction == NULL:
             self._scatter.add_request(call)

@@ -398,7 +398,7 @@ cdef class Scatter(Reserving):
     cdef int _run_in_slot(self, Link link) except -1:
         self._note_writes()
         self._watch.used.discard(link)
-        self._phase = IN_SLOT
+        self._phase, self._session.write_place = IN_SLOT, self._place if self._is_write else NULL
         cdef int reply_count = self.add_opened(self.part(0)) + 1
         self.add(self._requests.exec)
         self.ask(self.part(0), reply_count)
