@@ -417,8 +417,9 @@ def test_an_import_error_is_reported_in_one_line(server: Redis, target: Any, tmp
     assert target.json("import", address(server), "--yes", "--source-password", "secret")["keys"] > 300
     assert "neither a file nor an address" in target("import", "nowhere", "--yes", status=2)
     assert "connection refused" in target("import", "127.0.0.1:1", "--yes", status=3)
-    (tmp_path / "text").write_text("hello")
-    assert "neither an RDB file nor" in target("import", str(tmp_path / "text"), "--yes", status=1)
+    (tmp_path / "text").write_text("some notes")
+    unknown = target("import", str(tmp_path / "text"), "--yes", status=1)
+    assert "has SOME (1 time), which the cluster does not know" in unknown
     refused = target("import", address(server), "--live", "--skip-existing", "--yes", status=2)
     assert "cannot follow writes" in refused
 
