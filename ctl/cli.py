@@ -14,15 +14,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from difflib import get_close_matches
 from importlib import import_module
+from importlib.util import find_spec
 from itertools import pairwise, takewhile
 from typing import Any, NoReturn
 
 import click
 from click.shell_completion import CompletionItem, get_completion_class
 
-from ctl.commands.option_names import meant_options
+from ctl.core.commands.option_names import meant_options
+from ctl.core.render.console import say
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES
-from ctl.render.console import say
 from ctl.text import one_line, without_urls
 
 Sections = Mapping[str, Mapping[str, str]]
@@ -122,33 +123,29 @@ DRILL_VERBS = {
     "report": "Audit a recorded drill, and report again.",
 }
 NODE_VERBS = {"start": "Run one node in the foreground."}
-_PREFIXES = {
-    "cluster": "ctl.commands.",
-    "sentinel": "ctl.sentinel.commands.",
-    "drill": "ctl.drill.commands.",
-    "node": "ctl.commands.node_",
+_FOLDERS = {
+    "access": ("rotate-certificates", "rotate-password"),
+    "backup": ("archive", "backup", "history", "restore"),
+    "changes": ("apply", "resume", "rollback"),
+    "health": ("check", "nodes", "status"),
+    "importing": ("import",),
+    "local": ("adopt-copy", "destroy", "logs", "start", "stop"),
+    "membership": ("add-node", "create", "remove-node"),
+    "repair": ("fix",),
+    "restarts": ("upgrade",),
+    "roles": ("failover", "voters"),
+    "settings": ("call", "set-config"),
+    "slots": ("rebalance", "reshard"),
 }
-"""A verb's module is its group's prefix and its name, unless `_MODULES` lists it."""
-_MODULES = {
-    "cluster archive": "ctl.backup.commands.archive",
-    "cluster autopilot": "ctl.autopilot.commands",
-    "cluster backup": "ctl.backup.commands.backup",
-    "cluster dashboard": "ctl.dashboard.commands.dashboard",
-    "cluster doctor": "ctl.doctor.commands",
-    "cluster explain": "ctl.explain.commands",
-    "cluster history": "ctl.backup.commands.history",
-    "cluster hot-keys": "ctl.hot_keys.commands",
-    "cluster import": "ctl.importing.commands",
-    "cluster memory": "ctl.memory.commands",
-    "cluster restore": "ctl.backup.commands.restore",
-    "cluster verify": "ctl.verify.commands",
-    "cluster watch": "ctl.watch.commands",
-    "shell": "ctl.shell.commands.shell",
-    "simulate": "ctl.simulate.commands",
-}
+"""The verbs of `ctl cluster` by folder. Any other verb has a folder with its own name, or its group's."""
 _LONG_RUNNING = ("archive", "autopilot", "backup", "dashboard", "import", "watch")
 _COMPARISON = "ctl.verify.execute.successor"
-_IMPORTED_LATE = (_COMPARISON, "ctl.execute.changes.change", "ctl.plan.change_file", "ctl.render.terminal")
+_IMPORTED_LATE = (
+    _COMPARISON,
+    "ctl.changes.execute.change",
+    "ctl.changes.plan.change_file",
+    "ctl.core.render.terminal",
+)
 """Short verbs may do without these. The others import them at once: an upgrade may replace the files."""
 OTHER_NAMES = {
     # names in redis-cli --cluster
@@ -257,12 +254,24 @@ def _print_usage_error(error: click.UsageError, *, as_json: bool) -> None:
             say(f"ctl: {one_line(text)}\n     {hint}", err=True)
 
 
+def _module_of(group: str, verb: str) -> str:
+    """The `commands` of the verb's folder, or the verb's file in it."""
+    if group == "node":
+        return f"ctl.local.commands.node_{verb}"
+    folder = group
+    if group == "cluster":
+        folder = next((name for name, verbs in _FOLDERS.items() if verb in verbs), verb)
+    name = f"ctl.{folder}.commands".replace("-", "_")
+    spec = find_spec(name)
+    return f"{name}.{(verb or group).replace('-', '_')}" if spec and spec.submodule_search_locations else name
+
+
 def _load(path: str) -> click.Command:
     """Imports a verb, such as `cluster add-node`, and returns the `command` of its module."""
     group, _, verb = path.partition(" ")
     for module in _IMPORTED_LATE if verb in _LONG_RUNNING else ():
         import_module(module)
-    name = _MODULES.get(path) or _PREFIXES[group] + verb.replace("-", "_")
+    name = _module_of(group, verb)
     if name not in sys.modules:
         gc.disable()  # searching the modules for garbage would take a fifth of a short run
         try:

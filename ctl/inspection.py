@@ -4,8 +4,8 @@ A snapshot costs three commands per node and is enough for most verbs. `check`, 
 more, and not every server can answer: it may lack the command, or the user may not call it. Such a fact is
 None, never empty, so that two nodes are compared only if both reported it.
 
-Pure data, built by `ctl.execute.read.inspection`. Users are stored as digests of their rules and hashes of
-their passwords. Sources: the pages of CONFIG GET, FUNCTION LIST, ACL LIST, CLUSTER LINKS, CLUSTER
+Pure data, built by `ctl.core.execute.read.inspection`. Users are stored as digests of their rules and hashes
+of their passwords. Sources: the pages of CONFIG GET, FUNCTION LIST, ACL LIST, CLUSTER LINKS, CLUSTER
 COUNTKEYSINSLOT and CLUSTER GETSLOTMIGRATIONS.
 """
 

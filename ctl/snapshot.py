@@ -3,9 +3,9 @@
 Every node has its own view, and views differ while gossip spreads or when something is wrong. A snapshot
 therefore keeps all `views` and derives one list of `members` from them. A node's report about itself takes
 precedence. For a node that did not answer, the newest report from the others is used (highest config epoch).
-`ctl.plan.check` deals with views that disagree with that list.
+`ctl.health.plan.check` deals with views that disagree with that list.
 
-Pure data: built by `ctl.execute.read.gather` from replies, read by plans and renderers.
+Pure data: built by `ctl.core.execute.read.gather` from replies, read by plans and renderers.
 Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 """
 
@@ -38,7 +38,7 @@ LINES_PER_S = 30_000
 
 
 class Expected(NamedTuple):
-    """Who should answer at an address; `ctl.execute.connect.identity` checks it.
+    """Who should answer at an address; `ctl.core.execute.connect.identity` checks it.
 
     `id` is the ID of a `node` or a `sentinel`, the replication ID of a `replica`, or the run ID of a server
     that is `watched` by `sentinels`. The target of a redirection has only the `sender` of that.

@@ -1,7 +1,7 @@
 """Makes untrusted text (keys, names, replies, log lines) safe for a terminal and for a shell.
 
 A terminal interprets control characters, and reorders text after a right-to-left override. ctl therefore
-always prints such characters as escapes: `ctl.render.console` and `ctl.cli` pass all output through this
+always prints such characters as escapes: `ctl.core.render.console` and `ctl.cli` pass all output through this
 module, and JSON output uses JSON's own escapes.
 """
 

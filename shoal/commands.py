@@ -28,7 +28,7 @@ def ctl() -> None:
 def _control(name: str) -> None:
     try:
         stop_at_foreign_packages()
-        from ctl.execute.local.prefork import begin_for
+        from ctl.local.execute.prefork import begin_for
 
         begin_for(sys.argv[1:])
         from ctl.cli import cli

@@ -140,7 +140,7 @@ def free_run(free_port: Callable[[], int]) -> Callable[[int], int]:
     """The first of so many free ports in a row."""
 
     def find(count: int) -> int:
-        from ctl.execute.local.ports import taken  # most tests need nothing of ctl
+        from ctl.local.execute.ports import taken  # most tests need nothing of ctl
 
         return next(port for port in iter(free_port, None) if not taken("127.0.0.1", port, count))
 
@@ -228,7 +228,7 @@ def fork_node() -> Callable[..., Fork]:
 @pytest.fixture(scope="module")
 def ctl_forks() -> Iterator[None]:
     """Nodes of ours that ctl starts in this process are forks, too."""
-    from ctl.execute.local import cluster as local
+    from ctl.local.execute import cluster as local
     from shoal.testing.supervisor.launching import launch
 
     with pytest.MonkeyPatch.context() as patch:

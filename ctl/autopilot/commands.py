@@ -21,7 +21,11 @@ from ctl.autopilot.plan.decision import Act, Blocked, Decision, Settled
 from ctl.autopilot.plan.log import Entry
 from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.spec_file import GRACE_PERIOD_MAX_S
-from ctl.commands.common import (
+from ctl.changes.execute.change import ChangeTarget
+from ctl.changes.execute.journal.autopilot_status import pause, unpause
+from ctl.changes.execute.journal.journal import AUTOPILOT
+from ctl.changes.plan.change import Change, Roster
+from ctl.core.commands.common import (
     ENDS,
     Addresses,
     Verb,
@@ -35,19 +39,15 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
-from ctl.commands.durations import Duration
-from ctl.commands.successors import replica_comparison
+from ctl.core.commands.durations import Duration
+from ctl.core.execute.connect.fleet import DEFAULT_TIMEOUT_S, Fleet
+from ctl.core.execute.read.gather import gather, require_joined
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stderr, stdout
 from ctl.errors import EXIT_FAILED, CtlError, StoppedByUserError, UsageError
-from ctl.execute.changes.change import ChangeTarget
-from ctl.execute.connect.fleet import DEFAULT_TIMEOUT_S, Fleet
-from ctl.execute.journal.autopilot_status import pause, unpause
-from ctl.execute.journal.journal import AUTOPILOT
-from ctl.execute.local.cluster import load
-from ctl.execute.read.gather import gather, require_joined
+from ctl.local.execute.cluster import load
 from ctl.pin import Pin
-from ctl.plan.change import Change, Roster
-from ctl.render import json_output
-from ctl.render.console import say, stderr, stdout
+from ctl.roles.commands.successors import replica_comparison
 from ctl.text import json_text
 
 MODES = ("dry_run", "once", "pause", "resume")

@@ -10,11 +10,11 @@ from rich.text import Text
 
 from ctl.autopilot.plan.decision import Act, Blocked, Decision, Form, Settled, Wait
 from ctl.autopilot.plan.log import Entry
-from ctl.plan.step_titles import step_title
-from ctl.render.cluster import print_layout
-from ctl.render.json_output import Json
-from ctl.render.program_name import as_typed
-from ctl.render.terminal import warn
+from ctl.changes.plan.step_titles import step_title
+from ctl.core.render.cluster import print_layout
+from ctl.core.render.json_output import Json
+from ctl.core.render.program_name import as_typed
+from ctl.core.render.terminal import warn
 from ctl.text import one_line
 
 KIND_WIDTH = 9

@@ -8,22 +8,22 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from ctl.core.plan.proxy import proxy_urls
+from ctl.core.render import json_output
+from ctl.core.render.json_output import Json
 from ctl.dashboard.plan.change_progress import ChangeProgress
 from ctl.dashboard.plan.failovers import FailoverTimeline
 from ctl.dashboard.plan.hot_spots import BusySlot, slow_log
 from ctl.dashboard.plan.notation import NAME_BYTES, escape, prefix_pattern
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
+from ctl.health.plan.check import PASSING, check, lasting
+from ctl.health.plan.findings.finding import Finding
+from ctl.health.plan.findings.stopped import suggest_start
 from ctl.hot_keys.plan import CostlyKey
 from ctl.hot_keys.render import key_document
 from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.memory.render import prefix_label, sample_document
-from ctl.plan.check import PASSING, check, lasting
-from ctl.plan.findings.finding import Finding
-from ctl.plan.findings.stopped import suggest_start
-from ctl.plan.proxy import proxy_urls
-from ctl.render import json_output
-from ctl.render.json_output import Json
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import json_text, one_line
 from ctl.watch.plan.events import ClusterEvent, Sample

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.common import (
+from ctl.core.commands.common import (
     Addresses,
     ClusterTarget,
     Decorated,
@@ -17,15 +17,15 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.commands.findings import fail_on_option, report_findings
+from ctl.core.render import json_output
+from ctl.core.render.cluster import summary
 from ctl.doctor.execute import examine
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
+from ctl.health.commands.findings import fail_on_option, report_findings
+from ctl.health.plan.findings.stopped import suggest_start
 from ctl.memory.execute import SAMPLED_KEYS
 from ctl.memory.render import coverage, sample_document
-from ctl.plan.findings.stopped import suggest_start
-from ctl.render import json_output
-from ctl.render.cluster import summary
 from ctl.text import one_line
 
 

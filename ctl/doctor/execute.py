@@ -3,7 +3,7 @@
 Rates come from two readings of a counter. `ctl.memory.execute` samples the keys afterwards, so that its
 commands do not count as load.
 
-Facts that a node lacks, or denies to this user, are left out, as in `ctl.execute.read.inspection`.
+Facts that a node lacks, or denies to this user, are left out, as in `ctl.core.execute.read.inspection`.
 Sources: the pages of SLOWLOG GET, COMMANDLOG GET and ACL GETUSER.
 """
 
@@ -15,14 +15,14 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.read.inspection import inspect
 from ctl.doctor.plan.balance import busiest, fullest
 from ctl.doctor.plan.facts import NO_VITALS, Examination, LargeCommand, NodeVitals, SlowCommand
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.read.inspection import inspect
-from ctl.execute.slots.loads import Measure, loads_of
 from ctl.inspection import Inspection, NodeFacts, parse_time_ms
 from ctl.memory.execute import sample_keys
+from ctl.slots.execute.loads import Measure, loads_of
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, parse_info
 from node.resp.client import LinkError, Reply, ReplyError
 

@@ -7,19 +7,19 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import Addresses, ClusterTarget, Verb, json_option, run, target, target_options
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import Addresses, ClusterTarget, Verb, json_option, run, target, target_options
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import gather
+from ctl.core.execute.read.inspection import inspection_of
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stdout
 from ctl.errors import UsageError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.read.gather import gather
-from ctl.execute.read.inspection import inspection_of
 from ctl.explain.execute import count_keys, failure_reports, find_key, find_successor
 from ctl.explain.plan.node import explain_node
 from ctl.explain.plan.slot import Explanation, Subject, choose, explain_key, explain_slot
 from ctl.explain.render import document, print_explanation
 from ctl.inspection import Inspection
-from ctl.render import json_output
-from ctl.render.console import say, stdout
 from ctl.snapshot import ClusterSnapshot
 from ctl.urls import SCHEMES, resembles_url
 from gossip.slots import SLOT_COUNT

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from functools import partial
 
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.connect.redirects import REDIRECTS
-from ctl.execute.keys.duplicate_keys import asking, keys_of
-from ctl.execute.read.key_counts import count_keys_in
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.redirects import REDIRECTS
+from ctl.core.execute.read.key_counts import count_keys_in
 from ctl.explain.plan.slot import UNREAD, KeyCopy
 from ctl.inspection import parse_map, text_of
+from ctl.slots.execute.duplicate_keys import asking, keys_of
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, Reply, ReplyError

@@ -5,9 +5,9 @@ from __future__ import annotations
 from rich.console import Console
 from rich.text import Text
 
+from ctl.core.render.json_output import Json
+from ctl.core.render.terminal import verbatim
 from ctl.explain.plan.slot import Explanation
-from ctl.render.json_output import Json
-from ctl.render.terminal import verbatim
 from ctl.text import one_line
 
 MARKS = {"plain": ("·", "dim"), "good": ("✓", "green"), "bad": ("!", "bold red")}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.common import (
+from ctl.core.commands.common import (
     Addresses,
     ClusterTarget,
     Verb,
@@ -16,14 +16,14 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.commands.durations import Duration
+from ctl.core.commands.durations import Duration
+from ctl.core.execute.read.gather import gather, require_own_addresses
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stdout
 from ctl.errors import EXIT_FAILED, EXIT_UNREACHABLE, CtlError
-from ctl.execute.read.gather import gather, require_own_addresses
 from ctl.hot_keys.execute import track
 from ctl.hot_keys.plan import CostlyKey, costliest
 from ctl.hot_keys.render import key_document, print_costly_keys
-from ctl.render import json_output
-from ctl.render.console import say, stdout
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import listed
 

@@ -15,7 +15,7 @@ from functools import partial
 
 import trio
 
-from ctl.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.fleet import Fleet, concurrently
 from ctl.hot_keys.plan import CostlyKey
 from ctl.snapshot import Address, Member, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError

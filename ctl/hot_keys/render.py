@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from rich.console import Console
 from rich.text import Text
 
+from ctl.core.render.cluster import print_fitting
+from ctl.core.render.formatting import memory
+from ctl.core.render.json_output import Json
+from ctl.core.render.terminal import verbatim
 from ctl.hot_keys.plan import CostlyKey
-from ctl.render.cluster import print_fitting
-from ctl.render.formatting import memory
-from ctl.render.json_output import Json
-from ctl.render.terminal import verbatim
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import name_of
 

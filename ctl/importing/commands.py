@@ -15,7 +15,7 @@ from ctl.backup.commands.restore import existing_of, finish, show_dry_run, wante
 from ctl.backup.commands.selection import selection_of
 from ctl.backup.execute.restore.run import RestoreTarget
 from ctl.backup.render import report as show
-from ctl.commands.common import (
+from ctl.core.commands.common import (
     ENDS,
     Verb,
     is_typed,
@@ -26,7 +26,9 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
-from ctl.commands.durations import Duration
+from ctl.core.commands.durations import Duration
+from ctl.core.render import json_output
+from ctl.core.render.console import say
 from ctl.errors import UsageError
 from ctl.importing.execute.cutover import reopen
 from ctl.importing.execute.dry_run import predict
@@ -36,8 +38,6 @@ from ctl.importing.execute.preconditions import inspect_target
 from ctl.importing.execute.run import ImportOptions, inspect_server, require_same_server, run_import
 from ctl.importing.plan import Mode, plan_reopening
 from ctl.pin import Pin
-from ctl.render import json_output
-from ctl.render.console import say
 from ctl.sources.commands import (
     is_path,
     source_address,

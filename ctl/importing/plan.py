@@ -8,12 +8,12 @@ from typing import Literal, NamedTuple
 from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
 from ctl.backup.plan.selection import KeySelection
-from ctl.plan.capacity import full_cache_risks
-from ctl.plan.engines import HIDES_VECTORS, is_since
-from ctl.plan.findings.finding import count
-from ctl.plan.loss_signs import calls_in, has_reset_statistics, has_skipped_writes
-from ctl.plan.optional_types import left_out
-from ctl.plan.steps import PlanError
+from ctl.core.plan.engines import HIDES_VECTORS, is_since
+from ctl.core.plan.loss_signs import calls_in, has_reset_statistics, has_skipped_writes
+from ctl.core.plan.optional_types import left_out
+from ctl.core.plan.steps import PlanError
+from ctl.health.plan.findings.finding import count
+from ctl.slots.plan.capacity import full_cache_risks
 from ctl.snapshot import ClusterSnapshot, server_name
 from ctl.sources.plan.origin import STALE, DataSource
 from gossip.slots import SlotSet

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.common import (
+from ctl.core.commands.common import (
     Addresses,
     ClusterTarget,
     Verb,
@@ -18,13 +18,13 @@ from ctl.commands.common import (
     target,
     target_options,
 )
+from ctl.core.execute.read.gather import gather, require_joined
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stdout
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK, EXIT_UNREACHABLE, UsageError
-from ctl.execute.read.gather import gather, require_joined
 from ctl.memory.execute import estimate_compression, scan_all
 from ctl.memory.plan import MemoryScan, PrefixCounter
 from ctl.memory.render import document, print_scan, scan_progress
-from ctl.render import json_output
-from ctl.render.console import say, stdout
 
 
 @click.command("memory", cls=Verb, example="ctl cluster memory --depth 2 --count 20")

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import lz4.block
 
-from ctl.plan.capacity import COMPRESSIBLE_BYTES
+from ctl.slots.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.snapshot import Member
 
 SAMPLED_STRINGS = 1000

@@ -19,13 +19,13 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.redirects import REDIRECTS
+from ctl.core.execute.keys.scan import Scan
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.connect.redirects import REDIRECTS
-from ctl.execute.keys.scan import Scan
 from ctl.memory.compression import Estimate, mean_saved_bytes
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
-from ctl.plan.capacity import COMPRESSIBLE_BYTES
+from ctl.slots.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.snapshot import ClusterSnapshot, NodeView, keys_by_database
 from node.resp.client import LinkError, Reply, ReplyError
 

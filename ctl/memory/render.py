@@ -10,13 +10,13 @@ from time import monotonic
 from rich.console import Console
 from rich.text import Text
 
+from ctl.core.render.cluster import print_fitting
+from ctl.core.render.console import stderr
+from ctl.core.render.formatting import memory, plural
+from ctl.core.render.json_output import Json
+from ctl.core.render.progress import bar
+from ctl.core.render.terminal import verbatim, warn
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey, Usage, short_name
-from ctl.render.cluster import print_fitting
-from ctl.render.console import stderr
-from ctl.render.formatting import memory, plural
-from ctl.render.json_output import Json
-from ctl.render.progress import bar
-from ctl.render.terminal import verbatim, warn
 from ctl.snapshot import Member
 from ctl.text import listed, name_of, one_line, span
 

@@ -9,11 +9,11 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-from ctl.plan.check import Condition, worst
-from ctl.render import json_output
-from ctl.render.cluster import CONDITION_STYLES, STYLES, print_fitting
-from ctl.render.console import say, stdout
-from ctl.render.formatting import health, memory, plural, state_of
+from ctl.core.render import json_output
+from ctl.core.render.cluster import CONDITION_STYLES, STYLES, print_fitting
+from ctl.core.render.console import say, stdout
+from ctl.core.render.formatting import health, memory, plural, state_of
+from ctl.health.plan.check import Condition, worst
 from ctl.sentinel.plan.check import check
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView, address_of
 from ctl.snapshot import Member

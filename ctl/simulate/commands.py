@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import (
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import (
     ClusterTarget,
     Decorated,
     Verb,
@@ -18,14 +18,14 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.commands.durations import Duration
-from ctl.commands.report_files import html_option, require_writable, write_pages
+from ctl.core.commands.durations import Duration
+from ctl.core.commands.report_files import html_option, require_writable, write_pages
+from ctl.core.execute.read.inspection import inspect
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stdout
+from ctl.core.render.progress import progress
 from ctl.errors import EXIT_FAILED, UsageError
-from ctl.execute.read.inspection import inspect
 from ctl.inspection import Inspection
-from ctl.render import json_output
-from ctl.render.console import say, stdout
-from ctl.render.progress import progress
 from ctl.simulate import render as simulation
 from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.directives import NODE_TIMEOUT, PERIOD_MS_MAX, parse_directives

@@ -8,13 +8,13 @@ from dataclasses import asdict
 from rich.console import Console
 from rich.text import Text
 
+from ctl.core.render import html, json_output
+from ctl.core.render.formatting import duration, memory, plural
+from ctl.core.render.json_output import Json
+from ctl.core.render.terminal import warn
 from ctl.drill.render.page import phases, section_parts
 from ctl.drill.render.report import print_section
 from ctl.drill.render.tables import Section, milestones_section, timeline_section
-from ctl.render import html, json_output
-from ctl.render.formatting import duration, memory, plural
-from ctl.render.json_output import Json
-from ctl.render.terminal import warn
 from ctl.simulate.plan.report import (
     CAUSES,
     BusTraffic,

@@ -10,11 +10,11 @@ from typing import Any, TypeVar
 import click
 
 from ctl.backup.commands.selection import selection_options
-from ctl.commands.addresses import address
-from ctl.commands.common import is_typed, option_or_url, tls_options
+from ctl.core.commands.addresses import address
+from ctl.core.commands.common import is_typed, option_or_url, tls_options
+from ctl.core.execute.connect.fleet import Credentials
+from ctl.core.execute.connect.tls import TlsOptions, require_pair, tls_client
 from ctl.errors import UsageError
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.connect.tls import TlsOptions, require_pair, tls_client
 from ctl.snapshot import Address
 from ctl.sources.execute.hints import SOURCE
 from ctl.urls import Url, resembles_url

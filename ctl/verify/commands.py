@@ -11,11 +11,11 @@ import click
 from ctl.backup.commands.selection import selection_of
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.render.report import transfer_progress
-from ctl.commands.common import ENDS, Verb, json_option, run, target, target_options
-from ctl.commands.durations import Duration
+from ctl.core.commands.common import ENDS, Verb, json_option, run, target, target_options
+from ctl.core.commands.durations import Duration
+from ctl.core.render import json_output
+from ctl.core.render.console import say
 from ctl.errors import EXIT_FAILED, UsageError
-from ctl.render import json_output
-from ctl.render.console import say
 from ctl.sources.commands import (
     is_path,
     source_address,

@@ -13,7 +13,8 @@ from typing import TypeAlias
 import click
 import trio
 
-from ctl.commands.common import (
+from ctl.changes.commands.unfinished import unfinished_findings
+from ctl.core.commands.common import (
     Addresses,
     ClusterTarget,
     Verb,
@@ -23,12 +24,11 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.commands.durations import Duration
-from ctl.commands.unfinished import unfinished_findings
+from ctl.core.commands.durations import Duration
+from ctl.core.render.cluster import print_status
+from ctl.core.render.console import stdout
 from ctl.errors import CtlError
-from ctl.plan.findings.finding import Finding
-from ctl.render.cluster import print_status
-from ctl.render.console import stdout
+from ctl.health.plan.findings.finding import Finding
 from ctl.text import json_text
 from ctl.watch.execute import Sampler, every
 from ctl.watch.plan.events import ClusterEvent, Sample, events

@@ -9,10 +9,10 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.read.gather import gather
+from ctl.core.execute.read.key_counts import count_keys_in
 from ctl.errors import UnreachableError
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.read.gather import gather
-from ctl.execute.read.key_counts import count_keys_in
 from ctl.inspection import SlotMigration, parse_migrations
 from ctl.pin import Pin
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, pinned

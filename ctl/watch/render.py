@@ -17,11 +17,11 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from ctl.plan.check import condition
-from ctl.render import json_output
-from ctl.render.cluster import STYLES, summary
-from ctl.render.formatting import health, memory, plural, primary_of, role_of, state_of, urgency
-from ctl.render.json_output import Json
+from ctl.core.render import json_output
+from ctl.core.render.cluster import STYLES, summary
+from ctl.core.render.formatting import health, memory, plural, primary_of, role_of, state_of, urgency
+from ctl.core.render.json_output import Json
+from ctl.health.plan.check import condition
 from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
 from ctl.watch.plan.events import ClusterEvent, OpenMove, Sample, ops_per_s
 from gossip.slots import SLOT_COUNT

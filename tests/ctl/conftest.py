@@ -14,14 +14,15 @@ from click.testing import CliRunner
 
 import unhurried  # noqa: F401
 from ctl.cli import cli
-from ctl.execute.local import cluster as local
-from ctl.execute.local import versions
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.prefork import OWN_SERVER
-from ctl.plan.allocate import even_ranges
+from ctl.local.execute import cluster as local
+from ctl.local.execute import versions
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.prefork import OWN_SERVER
+from ctl.slots.plan.allocate import even_ranges
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from gossip.slots import SlotSet
 from node.base.version import SHOAL_VERSION
+from three_primaries import three  # noqa: F401
 from waiting import TIMEOUT_S
 
 VARIABLES = {
@@ -147,7 +148,7 @@ def _slow_nodes_are_awaited() -> Iterator[None]:
     """`status` and `nodes` would show a node that a busy machine delays for a second as unreachable."""
     with pytest.MonkeyPatch.context() as patch:
         for verb in ("status", "nodes"):
-            patch.setattr(f"ctl.commands.{verb}.GLANCE_S", TIMEOUT_S)
+            patch.setattr(f"ctl.health.commands.{verb}.GLANCE_S", TIMEOUT_S)
         yield
 
 
@@ -159,8 +160,8 @@ def _own_version_is_known() -> Iterator[None]:
         return f"shoal {SHOAL_VERSION}" if tuple(server) == OWN_SERVER else await versions.version_of(server)
 
     with pytest.MonkeyPatch.context() as patch:
-        for package in ("commands", "execute.restarts"):
-            patch.setattr(f"ctl.{package}.upgrade.version_of", version_of)
+        for module in ("commands", "execute.upgrade"):
+            patch.setattr(f"ctl.restarts.{module}.version_of", version_of)
         yield
 
 

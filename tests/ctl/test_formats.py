@@ -16,14 +16,14 @@ from redis import Redis
 from ctl.autopilot.plan.spec_file import parse_spec
 from ctl.backup.execute.files import read_manifest, verify
 from ctl.backup.plan.selection import EVERYTHING
-from ctl.commands.apply import read_plan
+from ctl.changes.commands.apply import read_plan
+from ctl.changes.execute.journal import journal
+from ctl.changes.plan.change import Change
+from ctl.core.execute.keys.rdb import Cutter, Item, Library
 from ctl.drill.execute.history_file import read_history
-from ctl.execute.journal import journal
-from ctl.execute.keys.rdb import Cutter, Item, Library
-from ctl.execute.local import cluster as local
-from ctl.execute.local.baseline import read_baseline
 from ctl.importing.execute.journal import ImportJournal
-from ctl.plan.change import Change
+from ctl.local.execute import cluster as local
+from ctl.local.execute.baseline import read_baseline
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import DataSource
 from node.formats.batches.keys import KeyBatch

@@ -1,4 +1,4 @@
-"""ctl.node_names, with arguments as ctl.commands.addresses resolves them."""
+"""ctl.node_names, with arguments as ctl.core.commands.addresses resolves them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import click
 import pytest
 
-from ctl.commands.addresses import node_name
+from ctl.core.commands.addresses import node_name
 from ctl.node_names import Identity, matching, split_names
 
 DNS = {

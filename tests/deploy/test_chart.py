@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.durable import durable_directives
+from ctl.roles.plan.durable import durable_directives
 from manifests import (
     CHART,
     ROOT,

@@ -22,7 +22,7 @@ from typing import Any
 import psutil
 import pytest
 
-from ctl.execute.local.node_files import remove_tree
+from ctl.local.execute.node_files import remove_tree
 from ctl.snapshot import Address
 from internal_errors import reporting
 from manifests import PASSWORD, container, environment, rendered, shipped, substituted

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from ctl.backup.execute.restore import trial
 from ctl.cli import cli
-from ctl.execute.local import cluster as local
+from ctl.local.execute import cluster as local
 from manifests import memory_bytes, shipped, volume_bytes
 from shoal.testing import Cluster
 from waiting import wait_until

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from ctl.execute.changes import repairs
+from ctl.repair.execute import repairs
 from shoal.testing import Cluster
 
 KEY, OTHER = "{b}1", "{b}2"

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from ctl.errors import CtlError
-from ctl.execute.slots import move_step
-from ctl.execute.slots.slot_move import KeyMover
+from ctl.slots.execute import move_step
+from ctl.slots.execute.slot_move import KeyMover
 from gossip.slots import database_slot, key_slot
 from shoal.testing import Cluster
 

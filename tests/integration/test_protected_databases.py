@@ -8,8 +8,8 @@ import pytest
 import redis
 from click.testing import CliRunner
 
+from ctl.changes.execute.journal.lock import KEY
 from ctl.cli import cli
-from ctl.execute.journal.lock import KEY
 from gossip.slots import database_slot
 from node.config.file import CommandLine, ConfigFileError, load
 from shoal.testing import Cluster, Error, Node

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from ctl.execute.local.versions import version_of
+from ctl.local.execute.versions import version_of
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 
 BIN = Path(sys.executable).parent

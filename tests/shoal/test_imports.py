@@ -69,7 +69,7 @@ def imported(code: str) -> set[str]:
         pytest.param(CTL.format(["--help"]), "click ctl.cli", HELP_WITHOUT, id="ctl-help"),
         pytest.param(
             CTL.format(["cluster", "status", "--help"]),
-            "ctl.commands.status",
+            "ctl.health.commands.status",
             STATUS_WITHOUT,
             id="ctl-status",
         ),

@@ -10,9 +10,9 @@ from ctl.autopilot.plan.history import History
 from ctl.autopilot.plan.projection import PRIMARY, REPLICA, Projection
 from ctl.autopilot.plan.reconcile import reconcile
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.plan.change import Attach, Failover, Join, Leave, Move, SetVoters, Start, Stop
 from ctl.inspection import NodeFacts
-from ctl.plan.change import Attach, Failover, Join, Leave, Move, SetVoters, Start, Stop
-from ctl.plan.repairs import Meet
+from ctl.repair.plan.repairs import Meet
 from ctl.snapshot import Address
 from gossip.slots import SlotSet
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import hiredis
 
-from ctl.execute.journal.lock import KEY as LOCK_KEY
+from ctl.changes.execute.journal.lock import KEY as LOCK_KEY
 from random_commands.copies import compare_alive
 from random_commands.data_set import DataSet, read_data_set
 from random_commands.nodes import Node

@@ -60,7 +60,7 @@ RUNS: dict[Allocator, list[str]] = {
         "tests/node/persistence/aof/test_key_commands.py",
         "tests/node/formats/rdb/test_long_collections.py",
         "tests/node/formats/batches",
-        "tests/ctl/execute/keys/test_rdb.py",
+        "tests/ctl/core/execute/keys/test_rdb.py",
         "tests/node/engine/keyspace/test_snapshot_hooks.py::test_an_abandoned_shadow_leaves_the_live_value_intact",
     ],
     "pages": [

@@ -12,8 +12,8 @@ from itertools import groupby
 import click
 
 from ctl.cli import LazyGroup, cli
-from ctl.commands.common import SharedOption
-from ctl.commands.durations import Duration
+from ctl.core.commands.common import SharedOption
+from ctl.core.commands.durations import Duration
 from ctl.errors import EXIT_STATUSES
 from tools.docs.markup import code_block, code_list, descriptions, escape, heading_link, table
 

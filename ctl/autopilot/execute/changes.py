@@ -15,24 +15,31 @@ import trio
 
 from ctl.autopilot.plan.discovery import known_cluster
 from ctl.autopilot.plan.health import is_down
-from ctl.errors import CtlError, UnreachableError
-from ctl.execute.changes.change import (
+from ctl.changes.execute.change import (
     ChangeRunner,
     ChangeTarget,
     adds_replica,
     locked_context,
     require_finished,
 )
-from ctl.execute.connect.fleet import Credentials, Fleet, as_ctl_errors
-from ctl.execute.journal.context import ChangeContext, addresses
-from ctl.execute.journal.deployment import Deployment
-from ctl.execute.journal.journal import Journal, RunIds, UnfinishedChange, at_work, remove_stale, unfinished
-from ctl.execute.journal.lock import LockedError, claimed
-from ctl.plan.change import Attach, Change, Leave, Move, Restart, Start, Step, Stop
-from ctl.plan.clusters import REPLACED, clusters_in
-from ctl.plan.progress import ChangeEvent
-from ctl.plan.repairs import Rejoin
-from ctl.plan.steps import Note, StageStarted, Waiting
+from ctl.changes.execute.journal.context import ChangeContext, addresses
+from ctl.changes.execute.journal.deployment import Deployment
+from ctl.changes.execute.journal.journal import (
+    Journal,
+    RunIds,
+    UnfinishedChange,
+    at_work,
+    remove_stale,
+    unfinished,
+)
+from ctl.changes.execute.journal.lock import LockedError, claimed
+from ctl.changes.plan.change import Attach, Change, Leave, Move, Restart, Start, Step, Stop
+from ctl.core.execute.connect.fleet import Credentials, Fleet, as_ctl_errors
+from ctl.core.plan.clusters import REPLACED, clusters_in
+from ctl.core.plan.steps import Note, StageStarted, Waiting
+from ctl.errors import CtlError, UnreachableError
+from ctl.repair.plan.repairs import Rejoin
+from ctl.slots.plan.progress import ChangeEvent
 from ctl.snapshot import Address, ClusterSnapshot, poll_period_s
 from ctl.text import listed
 from node.resp.client import Client, LinkError

@@ -7,9 +7,9 @@ import math
 import trio
 
 from ctl.autopilot.plan.spec import Spec
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.slots.loads import loads_of
+from ctl.slots.execute.loads import loads_of
 from ctl.snapshot import ClusterSnapshot, owners
 
 SAMPLE_EVERY_S = 10.0

@@ -8,20 +8,20 @@ from dataclasses import replace
 from pathlib import Path
 
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.execute.journal.lock import LockedError
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.plan.steps import OnEvent
 from ctl.errors import CtlError, UsageError
-from ctl.execute.changes.create import LocalSpec
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.journal.lock import LockedError
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.kept_files import protect_replicas
-from ctl.execute.local.node_conf import quoted
-from ctl.execute.local.ports import require_free
-from ctl.execute.local.prefork import OWN_SERVER
-from ctl.execute.local.proxy_port import require_for_start
-from ctl.execute.local.reservations import reserved_directory, reserved_ports
-from ctl.execute.local.start import drop_lost
-from ctl.plan.steps import OnEvent
+from ctl.local.execute import cluster as local
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.kept_files import protect_replicas
+from ctl.local.execute.node_conf import quoted
+from ctl.local.execute.ports import require_free
+from ctl.local.execute.prefork import OWN_SERVER
+from ctl.local.execute.proxy_port import require_for_start
+from ctl.local.execute.reservations import reserved_directory, reserved_ports
+from ctl.local.execute.start import drop_lost
+from ctl.membership.execute.create import LocalSpec
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, listed
 

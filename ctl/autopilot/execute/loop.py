@@ -28,19 +28,19 @@ from ctl.autopilot.plan.log import Entry
 from ctl.autopilot.plan.reconcile import reconcile
 from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.startup import start_up
+from ctl.changes.execute.change import ChangeTarget
+from ctl.changes.execute.journal.autopilot_status import Publisher, publishing
+from ctl.changes.execute.journal.journal import AUTOPILOT, RunIds, remove_stale
+from ctl.changes.execute.journal.lock import LockedError, claimed
+from ctl.changes.plan.autopilot_status import Report, State
+from ctl.changes.plan.change import Change, Start
+from ctl.core.execute.connect.fleet import DEFAULT_TIMEOUT_S, Fleet, as_ctl_errors, login_state
+from ctl.core.plan.steps import Event, Note
 from ctl.errors import CtlError
-from ctl.execute.changes.change import ChangeTarget
-from ctl.execute.changes.create import create_local, join
-from ctl.execute.connect.fleet import DEFAULT_TIMEOUT_S, Fleet, as_ctl_errors, login_state
-from ctl.execute.journal.autopilot_status import Publisher, publishing
-from ctl.execute.journal.journal import AUTOPILOT, RunIds, remove_stale
-from ctl.execute.journal.lock import LockedError, claimed
-from ctl.execute.local.cluster import load
-from ctl.execute.slots.loss_watch import LostKeysError, may_have_lost_keys
+from ctl.local.execute.cluster import load
+from ctl.membership.execute.create import create_local, join
 from ctl.pin import Pin
-from ctl.plan.autopilot_status import Report, State
-from ctl.plan.change import Change, Start
-from ctl.plan.steps import Event, Note
+from ctl.slots.execute.loss_watch import LostKeysError, may_have_lost_keys
 from ctl.snapshot import ClusterSnapshot, poll_period_s
 from ctl.text import listed
 

@@ -15,17 +15,17 @@ import trio
 from ctl.autopilot.plan.decision import Observation
 from ctl.autopilot.plan.discovery import choose_cluster, is_half_formed, ordered_pool
 from ctl.autopilot.plan.spec import Spec
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.read.gather import some_are_silent, survey
+from ctl.core.execute.read.inspection import inspection_of
+from ctl.core.plan.clusters import clusters_in
 from ctl.errors import UnreachableError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.membership import free_ports
-from ctl.execute.local.retired import retired_ports
-from ctl.execute.read.gather import some_are_silent, survey
-from ctl.execute.read.inspection import inspection_of
-from ctl.execute.slots.move_step import open_slots
 from ctl.inspection import Inspection
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.membership import free_ports
+from ctl.local.execute.retired import retired_ports
 from ctl.pin import Pin
-from ctl.plan.clusters import clusters_in
+from ctl.slots.execute.move_step import open_slots
 from ctl.snapshot import Address, ClusterSnapshot, other_node
 
 DNS_WITHIN_S = 2.0

@@ -15,16 +15,16 @@ from ctl.autopilot.plan.forecast import forecast
 from ctl.autopilot.plan.history import History
 from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.startup import start_up
+from ctl.changes.execute.change import ChangeTarget
+from ctl.changes.execute.journal.autopilot_status import read_status
+from ctl.changes.execute.only_copy import require_other_copies
+from ctl.changes.plan.change import Change
+from ctl.core.execute.connect.fleet import DEFAULT_TIMEOUT_S, Fleet
 from ctl.errors import CtlError
-from ctl.execute.changes.change import ChangeTarget
-from ctl.execute.changes.only_copy import require_other_copies
-from ctl.execute.connect.fleet import DEFAULT_TIMEOUT_S, Fleet
-from ctl.execute.journal.autopilot_status import read_status
-from ctl.execute.slots.capacity import find_shortages
-from ctl.execute.slots.receivers import require_working_aofs
 from ctl.pin import Pin
-from ctl.plan.capacity import require_no_shortages
-from ctl.plan.change import Change
+from ctl.slots.execute.capacity import find_shortages
+from ctl.slots.execute.receivers import require_working_aofs
+from ctl.slots.plan.capacity import require_no_shortages
 from ctl.snapshot import ClusterSnapshot
 
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from ctl.changes.plan.change import Change
 from ctl.inspection import Inspection
-from ctl.plan.change import Change
-from ctl.plan.create import Layout
+from ctl.membership.plan.create import Layout
 from ctl.snapshot import Address, NodeView
 from ctl.text import count
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 
+from ctl.core.plan.clusters import clusters_in
+from ctl.core.plan.steps import PlanError
+from ctl.membership.plan.create import in_cluster
 from ctl.pin import is_related
-from ctl.plan.clusters import clusters_in
-from ctl.plan.create import in_cluster
-from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, owners
 from ctl.text import listed
 

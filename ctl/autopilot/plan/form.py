@@ -8,13 +8,13 @@ from ctl.autopilot.plan.selection import select_nodes
 from ctl.autopilot.plan.spares import ADD_NODES
 from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.survey import PATIENCE_S
-from ctl.plan.create import plan_layout, require_empty, why_not_empty, with_voters
-from ctl.plan.engines import check_compatible
-from ctl.plan.one_shard import require_one_primary
-from ctl.plan.placement import Location
-from ctl.plan.steps import PlanError
-from ctl.plan.unsharded import require_agreement
-from ctl.plan.voters import VOTERS_MIN
+from ctl.core.plan.engines import check_compatible
+from ctl.core.plan.steps import PlanError
+from ctl.membership.plan.create import plan_layout, require_empty, why_not_empty, with_voters
+from ctl.membership.plan.placement import Location
+from ctl.roles.plan.voters import VOTERS_MIN
+from ctl.slots.plan.one_shard import require_one_primary
+from ctl.slots.plan.unsharded import require_agreement
 from ctl.snapshot import ClusterSnapshot, server_name
 from ctl.text import count, listed
 

@@ -10,8 +10,8 @@ from typing import Literal, NamedTuple
 from ctl.autopilot.plan.decision import Observation
 from ctl.autopilot.plan.health import disagreement, is_down, is_unlinked, is_working
 from ctl.autopilot.plan.shape import Shape
-from ctl.plan.change import Attach, Change, Join, Start
-from ctl.plan.placement import Location
+from ctl.changes.plan.change import Attach, Change, Join, Start
+from ctl.membership.plan.placement import Location
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from gossip.slots import SlotSet
 

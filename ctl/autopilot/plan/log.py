@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import Literal
 
-from ctl.plan.autopilot_status import State
+from ctl.changes.plan.autopilot_status import State
 
 _DURATION = re.compile(r"[\d.,]+ ?(?:(?:s|min|h|days)\b|%)")
 

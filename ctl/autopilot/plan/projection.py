@@ -8,10 +8,10 @@ from hashlib import sha256
 from typing import Any
 
 from ctl.autopilot.plan.decision import Observation
+from ctl.changes.plan.change import Attach, Failover, Join, Leave, Move, SetVoters, Start, Step, Stop
 from ctl.inspection import NO_FACTS, Inspection
-from ctl.plan.change import Attach, Failover, Join, Leave, Move, SetVoters, Start, Step, Stop
-from ctl.plan.create import Layout
-from ctl.plan.repairs import Meet
+from ctl.membership.plan.create import Layout
+from ctl.repair.plan.repairs import Meet
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from gossip.slots import SlotSet
 

@@ -18,13 +18,13 @@ from ctl.autopilot.plan.history import History, subject_of
 from ctl.autopilot.plan.spares import spares
 from ctl.autopilot.plan.spec import Spec
 from ctl.autopilot.plan.survey import Survey
-from ctl.plan.change import Change, Failover, Leave, SetVoters
-from ctl.plan.clocks import require_no_early_expiry
-from ctl.plan.durable import confirmation
-from ctl.plan.failover import require_complete
-from ctl.plan.records import awaited_record
-from ctl.plan.steps import PlanError
-from ctl.plan.voters import voter_noun
+from ctl.changes.plan.change import Change, Failover, Leave, SetVoters
+from ctl.core.plan.clocks import require_no_early_expiry
+from ctl.core.plan.steps import PlanError
+from ctl.roles.plan.durable import confirmation
+from ctl.roles.plan.failover import require_complete
+from ctl.roles.plan.records import awaited_record
+from ctl.roles.plan.voters import voter_noun
 from ctl.text import count, listed, slots_named
 from gossip.slots import SlotSet
 

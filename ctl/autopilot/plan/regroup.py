@@ -32,8 +32,8 @@ from ctl.autopilot.plan.spares import (
     spares,
 )
 from ctl.autopilot.plan.survey import Shard, Survey
-from ctl.plan.change import Failover
-from ctl.plan.placement import Location, Position, best_exchange, best_failovers, best_replica
+from ctl.changes.plan.change import Failover
+from ctl.membership.plan.placement import Location, Position, best_exchange, best_failovers, best_replica
 from ctl.snapshot import Member
 from ctl.text import count, listed
 

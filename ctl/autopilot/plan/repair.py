@@ -8,12 +8,12 @@ from ctl.autopilot.plan.decision import Blocked, Proposal, Wait
 from ctl.autopilot.plan.health import is_working, took_place_of
 from ctl.autopilot.plan.spares import Candidate, attach, no_spare, reliable, removal, shortage, spares
 from ctl.autopilot.plan.survey import PATIENCE_S, Shard, Survey
-from ctl.plan.addresses import may_be_copy, rejoin_step
-from ctl.plan.change import Join, Leave, Start, Stop
-from ctl.plan.create import why_not_empty
-from ctl.plan.failover import restart_loses_keys
-from ctl.plan.placement import best_replica
-from ctl.plan.repairs import Meet
+from ctl.changes.plan.change import Join, Leave, Start, Stop
+from ctl.membership.plan.create import why_not_empty
+from ctl.membership.plan.placement import best_replica
+from ctl.repair.plan.addresses import may_be_copy, rejoin_step
+from ctl.repair.plan.repairs import Meet
+from ctl.roles.plan.failover import restart_loses_keys
 from ctl.snapshot import Member, NodeView
 from ctl.text import count, listed, slots_named
 

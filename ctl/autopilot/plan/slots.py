@@ -10,13 +10,13 @@ from ctl.autopilot.plan.history import shard_loads
 from ctl.autopilot.plan.regroup import new_shards
 from ctl.autopilot.plan.spares import ADD_NODES, pass_votes
 from ctl.autopilot.plan.survey import Shard, Survey
-from ctl.plan import one_shard
-from ctl.plan.change import Join, Move, Step
-from ctl.plan.moves import moves_of, owners_of
-from ctl.plan.open_moves import plan_leftover
-from ctl.plan.rebalance import WeightedPrimary, rebalance_load, rebalance_slots
-from ctl.plan.steps import PlanError
-from ctl.plan.unsharded import require_able_holders
+from ctl.changes.plan.change import Join, Move, Step
+from ctl.core.plan.steps import PlanError
+from ctl.slots.plan import one_shard
+from ctl.slots.plan.moves import moves_of, owners_of
+from ctl.slots.plan.open_moves import plan_leftover
+from ctl.slots.plan.rebalance import WeightedPrimary, rebalance_load, rebalance_slots
+from ctl.slots.plan.unsharded import require_able_holders
 from ctl.text import count, listed, slots_named
 
 GAIN_MIN = 0.1

@@ -6,16 +6,16 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from ctl.access.plan.copy_users import plan_user_copy
 from ctl.autopilot.plan.decision import Act, Blocked
 from ctl.autopilot.plan.survey import Shard, Survey
-from ctl.plan.add_remove import needs_new_id
-from ctl.plan.capacity import shortages
-from ctl.plan.change import Attach, CopyUsers, Join, Leave, Start, Step, Stop
-from ctl.plan.copy_users import plan_user_copy
-from ctl.plan.create import why_not_empty
-from ctl.plan.engines import clash
-from ctl.plan.placement import Location, best_replica
-from ctl.plan.voters import voter_steps, wanted_voters
+from ctl.changes.plan.change import Attach, CopyUsers, Join, Leave, Start, Step, Stop
+from ctl.core.plan.engines import clash
+from ctl.membership.plan.add_remove import needs_new_id
+from ctl.membership.plan.create import why_not_empty
+from ctl.membership.plan.placement import Location, best_replica
+from ctl.roles.plan.voters import voter_steps, wanted_voters
+from ctl.slots.plan.capacity import shortages
 from ctl.snapshot import Address, Member, NodeView, server_name
 from ctl.text import listed
 

@@ -10,8 +10,8 @@ from ipaddress import ip_address
 from typing import Any
 
 from ctl.autopilot.plan.spec import Spec
+from ctl.core.plan.durations import duration_ms
 from ctl.errors import UsageError
-from ctl.plan.durations import duration_ms
 from ctl.snapshot import Address
 from ctl.text import count
 from ctl.urls import resembles_url

@@ -8,8 +8,8 @@ from ctl.autopilot.plan.decision import Act, Blocked, Decision, Form, Observatio
 from ctl.autopilot.plan.history import History, subject_of
 from ctl.autopilot.plan.reconcile import reconcile
 from ctl.autopilot.plan.spec import Spec
-from ctl.plan.change import Change, Roster, Start
-from ctl.plan.create import Layout, in_cluster
+from ctl.changes.plan.change import Change, Roster, Start
+from ctl.membership.plan.create import Layout, in_cluster
 from ctl.snapshot import NodeView
 from ctl.text import count, listed
 from gossip.slots import SlotSet

@@ -17,10 +17,10 @@ from ctl.autopilot.plan.health import took_place_of
 from ctl.autopilot.plan.history import Condition, History
 from ctl.autopilot.plan.shape import NO_SHARD, WITNESS
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.plan.change import Change, Roster, Step
 from ctl.inspection import Inspection
-from ctl.plan.change import Change, Roster, Step
-from ctl.plan.durable import required_by
-from ctl.plan.placement import Location
+from ctl.membership.plan.placement import Location
+from ctl.roles.plan.durable import required_by
 from ctl.snapshot import Address, ClusterSnapshot, Member, owners
 
 VERB = "autopilot"

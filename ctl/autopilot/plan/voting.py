@@ -12,10 +12,17 @@ from ctl.autopilot.plan.decision import Blocked, Proposal, Wait
 from ctl.autopilot.plan.health import took_place_of
 from ctl.autopilot.plan.spares import Candidate, add, farthest, no_spare, objection, reliable, spares
 from ctl.autopilot.plan.survey import Survey
-from ctl.plan.placement import Location
-from ctl.plan.records import lacking_records, support_records
-from ctl.plan.steps import PlanError
-from ctl.plan.voters import VOTERS_MIN, WITNESS_ZONE, are_capable, voter_steps, wanted_voters, with_witness
+from ctl.core.plan.steps import PlanError
+from ctl.membership.plan.placement import Location
+from ctl.roles.plan.records import lacking_records, support_records
+from ctl.roles.plan.voters import (
+    VOTERS_MIN,
+    WITNESS_ZONE,
+    are_capable,
+    voter_steps,
+    wanted_voters,
+    with_witness,
+)
 from ctl.snapshot import Address
 from ctl.text import count, listed
 

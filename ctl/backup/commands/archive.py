@@ -27,9 +27,9 @@ from ctl.backup.execute.archive.archiver import ArchiveJob, archive
 from ctl.backup.plan.archive.events import Event
 from ctl.backup.plan.series import DAY_S
 from ctl.backup.render.archiver import event_line
-from ctl.commands.common import ENDS, Verb, json_option, run, target_options
-from ctl.execute.connect.fleet import concurrently
-from ctl.render.console import say
+from ctl.core.commands.common import ENDS, Verb, json_option, run, target_options
+from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.render.console import say
 
 
 @click.command("archive", cls=Verb, example="ctl cluster archive /backups --keep-daily 7 --keep-changes 2d")

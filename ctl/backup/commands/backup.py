@@ -33,12 +33,12 @@ from ctl.backup.plan.backup import Manifest
 from ctl.backup.plan.series import SavedBackup
 from ctl.backup.render import report as show
 from ctl.backup.render.page import backup_page
-from ctl.commands.common import ENDS, Verb, json_option, run, target_options
-from ctl.commands.report_files import html_option, require_writable, write_pages
-from ctl.commands.successors import replica_comparison
+from ctl.core.commands.common import ENDS, Verb, json_option, run, target_options
+from ctl.core.commands.report_files import html_option, require_writable, write_pages
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stdout
 from ctl.errors import UsageError
-from ctl.render import json_output
-from ctl.render.console import say, stdout
+from ctl.roles.commands.successors import replica_comparison
 
 EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-restore"
 

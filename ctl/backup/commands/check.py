@@ -24,10 +24,10 @@ from ctl.backup.plan.backup import BackupError, Manifest
 from ctl.backup.plan.series import PARTLY_REMOVED, BackupStatus, SavedBackup, latest_good
 from ctl.backup.render import report as show
 from ctl.backup.render.archive import archive_document, print_archive
-from ctl.commands.common import ENDS, run
+from ctl.core.commands.common import ENDS, run
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stdout
 from ctl.errors import EXIT_FAILED, UsageError
-from ctl.render import json_output
-from ctl.render.console import say, stdout
 from ctl.text import count, span
 
 

@@ -30,9 +30,9 @@ from ctl.backup.plan.archive.times import (
 )
 from ctl.backup.render.archive import print_store_only
 from ctl.backup.render.history import EventPrinter, print_periods
-from ctl.commands.common import ENDS, Verb, json_option, run
+from ctl.core.commands.common import ENDS, Verb, json_option, run
+from ctl.core.render.console import say
 from ctl.errors import UsageError
-from ctl.render.console import say
 from ctl.text import quoted
 
 

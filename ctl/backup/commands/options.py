@@ -14,10 +14,10 @@ from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.store import FILE_TIMEOUT_S, ObjectStore
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.series import Retention
-from ctl.commands.common import target
-from ctl.commands.durations import Duration
+from ctl.core.commands.common import target
+from ctl.core.commands.durations import Duration
 from ctl.errors import UsageError
-from ctl.execute.local.cluster import server_command
+from ctl.local.execute.cluster import server_command
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 

@@ -33,10 +33,10 @@ from ctl.backup.plan.selection import KeySelection
 from ctl.backup.plan.series import other_clusters, passed_over
 from ctl.backup.render import report as show
 from ctl.backup.render.archive import print_store_only
-from ctl.commands.common import ENDS, run
+from ctl.core.commands.common import ENDS, run
+from ctl.core.render.console import say
 from ctl.errors import CtlError, UsageError
-from ctl.execute.local.node_conf import quoted
-from ctl.render.console import say
+from ctl.local.execute.node_conf import quoted
 
 _OPTIONS = (
     click.option("--at", metavar="TIME", help=f"Restore the data of this moment: {TIME_FORMS}."),

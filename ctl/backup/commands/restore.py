@@ -25,7 +25,7 @@ from ctl.backup.plan.restore import Existing, RestorePlan, RestoreResult, Restor
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.backup.plan.series import choose_for_restore
 from ctl.backup.render import report as show
-from ctl.commands.common import (
+from ctl.core.commands.common import (
     ENDS,
     Verb,
     confirm,
@@ -36,12 +36,12 @@ from ctl.commands.common import (
     target_options,
     yes_option,
 )
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stderr, stdout
+from ctl.core.render.formatting import plural
+from ctl.core.render.terminal import warn
 from ctl.errors import EXIT_FAILED, CtlError, UsageError
-from ctl.plan.capacity import EVICTS
-from ctl.render import json_output
-from ctl.render.console import say, stderr, stdout
-from ctl.render.formatting import plural
-from ctl.render.terminal import warn
+from ctl.slots.plan.capacity import EVICTS
 from ctl.text import count
 
 

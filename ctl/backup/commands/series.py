@@ -14,12 +14,12 @@ from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.backup import UNELECTED, Manifest
 from ctl.backup.render import report as show
 from ctl.backup.render.page import backup_page
-from ctl.commands.common import ENDS, run
-from ctl.commands.report_files import write_pages
+from ctl.core.commands.common import ENDS, run
+from ctl.core.commands.report_files import write_pages
+from ctl.core.plan.evictions import EVICTED
+from ctl.core.render.console import say, stdout
 from ctl.errors import EXIT_FAILED, CtlError, UsageError
 from ctl.pin import OtherClusterError
-from ctl.plan.evictions import EVICTED
-from ctl.render.console import say, stdout
 from ctl.snapshot import pinned
 from ctl.text import json_text, span
 

@@ -16,7 +16,7 @@ from functools import partial
 import trio
 
 from ctl.backup.plan.archive.following import is_shoal
-from ctl.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.fleet import Fleet, concurrently
 from ctl.snapshot import Address, Member
 from node.resp.client import LinkError, Reply, ReplyError
 

@@ -33,8 +33,8 @@ from ctl.backup.plan.backup import (
     from_json,
     to_json,
 )
+from ctl.core.execute.keys.rdb import READ_BYTES
 from ctl.errors import CtlError, UsageError
-from ctl.execute.keys.rdb import READ_BYTES
 
 _MANIFEST_BYTES_MAX = 64 << 20
 _partial = re.compile(r"\..+\.partial-[0-9a-f]{8}").fullmatch

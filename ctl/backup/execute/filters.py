@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.selection import KeySelection
-from ctl.execute.journal.lock import CTL_KEYS
+from ctl.changes.execute.journal.lock import CTL_KEYS
 from node.formats.batches.keys import KeyBatch
 
 

@@ -16,8 +16,8 @@ from ctl.backup.plan.archive.intervals import KEYLESS, LoggedCommand
 from ctl.backup.plan.archive.key_changes import KeyChange, KeyTracker, written_databases
 from ctl.backup.plan.archive.times import TimeRange, last_starting_point
 from ctl.backup.plan.stream import DEFINING, IGNORED, CommandInfo
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet
 from ctl.snapshot import Address
 from gossip.slots import slot_in
 from node.resp.client import LinkError

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ctl.backup.plan.stream import Argv, CommandInfo, command_table, title_of
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.read.gather import refused
 from ctl.snapshot import Address
 from node.resp.client import Reply, ReplyError
 

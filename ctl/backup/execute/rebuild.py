@@ -55,10 +55,10 @@ from ctl.backup.plan.backup import (
 from ctl.backup.plan.restore import RestoreSource, SourceFile
 from ctl.backup.plan.selection import KeySelection
 from ctl.backup.plan.stream import check_commands
+from ctl.core.execute.keys.rdb import kind_in
+from ctl.core.plan.engines import HIDES_VECTORS, is_since
+from ctl.core.plan.optional_types import command_for
 from ctl.errors import CtlError
-from ctl.execute.keys.rdb import kind_in
-from ctl.plan.engines import HIDES_VECTORS, is_since
-from ctl.plan.optional_types import command_for
 from ctl.text import count, name_of
 from node.base.free_memory import free_bytes
 from node.formats.batches.keys import positions

@@ -53,9 +53,9 @@ from ctl.backup.plan.series import (
     series_of,
     superseded_by,
 )
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.read.gather import gather
 from ctl.errors import CtlError, StoppedByUserError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.read.gather import gather
 from ctl.pin import OtherClusterError
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count

@@ -25,8 +25,8 @@ import trio
 from ctl.backup.execute.files import DiskFullError, partial_directory, read_manifest, verify_file, write_error
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, from_json
 from ctl.backup.plan.series import SavedBackup
+from ctl.core.execute.connect.shell import run_shell
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.shell import run_shell
 
 FILE_TIMEOUT_S = 3600.0
 SPARE_BYTES = 1 << 20

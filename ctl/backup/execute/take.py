@@ -46,23 +46,23 @@ from ctl.backup.plan.backup import (
     slots_text,
     unelected,
 )
+from ctl.core.execute.connect.call import read_info
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.steady_time import clock_step_ms
+from ctl.core.execute.keys.rdb import KEY_TIME_MAX_MS, READ_BYTES, Cutter, Library
+from ctl.core.execute.keys.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
+from ctl.core.execute.read.gather import gather, reply_text
+from ctl.core.execute.read.settings import current_settings
+from ctl.core.execute.read.users import shared_users
+from ctl.core.plan.clocks import offset_from_ctl_ms
+from ctl.core.plan.engines import replica_version
+from ctl.core.plan.evictions import EVICTED, Evictions
+from ctl.core.plan.steps import Event, Note
 from ctl.errors import CtlError
-from ctl.execute.connect.call import read_info
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.connect.steady_time import clock_step_ms
-from ctl.execute.keys.rdb import KEY_TIME_MAX_MS, READ_BYTES, Cutter, Library
-from ctl.execute.keys.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
-from ctl.execute.read.gather import gather, reply_text
-from ctl.execute.read.settings import current_settings
-from ctl.execute.read.users import shared_users
-from ctl.execute.roles.successors import CompareReplica, SuccessorCheck, needs_comparison
 from ctl.inspection import user_digest
-from ctl.plan.capacity import Capacity
-from ctl.plan.clocks import offset_from_ctl_ms
-from ctl.plan.engines import replica_version
-from ctl.plan.evictions import EVICTED, Evictions
-from ctl.plan.failover import COPY_AGAIN
-from ctl.plan.steps import Event, Note
+from ctl.roles.execute.successors import CompareReplica, SuccessorCheck, needs_comparison
+from ctl.roles.plan.failover import COPY_AGAIN
+from ctl.slots.plan.capacity import Capacity
 from ctl.snapshot import Address, ClusterSnapshot, parse_info
 from ctl.text import count, listed, span
 from gossip.slots import SlotSet

@@ -17,9 +17,9 @@ from dataclasses import asdict, dataclass, field
 from functools import lru_cache
 from typing import Any, Protocol, TypeAlias
 
+from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.errors import CtlError
-from ctl.plan.findings.streams import has_skipped
-from ctl.plan.steps import NoAnswerError, PlanError
+from ctl.health.plan.findings.streams import has_skipped
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in

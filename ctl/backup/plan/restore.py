@@ -13,15 +13,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
+from ctl.access.plan.users import Users
 from ctl.backup.plan.archive.times import format_time
 from ctl.backup.plan.backup import Manifest, OwnedKeyFilter
 from ctl.backup.plan.selection import KeySelection
+from ctl.core.plan.clocks import offset_from_ctl_ms, require_no_skew
+from ctl.core.plan.steps import NoAnswerError, PlanError
+from ctl.health.plan.findings.finding import count
 from ctl.inspection import user_digest
-from ctl.plan.capacity import full_cache_risks
-from ctl.plan.clocks import offset_from_ctl_ms, require_no_skew
-from ctl.plan.findings.finding import count
-from ctl.plan.steps import NoAnswerError, PlanError
-from ctl.plan.users import Users
+from ctl.slots.plan.capacity import full_cache_risks
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import slots_named, span
 

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from ctl.plan.findings.finding import count
-from ctl.plan.steps import PlanError
+from ctl.core.plan.steps import PlanError
+from ctl.health.plan.findings.finding import count
 
 Argv = Sequence[bytes]
 IGNORED = frozenset({b"ping", b"multi", b"exec", b"publish", b"spublish", b"replconf", b"script"})

@@ -10,10 +10,10 @@ from ctl.backup.plan.archive.catalog import ArchiveCatalog, previous_archive_not
 from ctl.backup.plan.archive.summary import ArchiveSummary
 from ctl.backup.plan.archive.times import TimeRange, format_time, gaps_in, restorable_range
 from ctl.backup.render.history import periods_document
-from ctl.render.console import say
-from ctl.render.json_output import Json
-from ctl.render.program_name import as_typed
-from ctl.render.terminal import warn
+from ctl.core.render.console import say
+from ctl.core.render.json_output import Json
+from ctl.core.render.program_name import as_typed
+from ctl.core.render.terminal import warn
 from ctl.text import count, one_line
 
 

@@ -13,10 +13,10 @@ from ctl.backup.plan.archive.intervals import KEYLESS
 from ctl.backup.plan.archive.key_changes import KeyChange
 from ctl.backup.plan.archive.times import WRONG_CLOCK, Gap, TimeRange, format_time, split_ambiguous
 from ctl.backup.plan.stream import title_of
-from ctl.render import json_output
-from ctl.render.console import say
-from ctl.render.json_output import Json
-from ctl.render.program_name import as_typed
+from ctl.core.render import json_output
+from ctl.core.render.console import say
+from ctl.core.render.json_output import Json
+from ctl.core.render.program_name import as_typed
 from ctl.text import count, json_text, name_of, one_line, slots_named, span
 
 Event: TypeAlias = Flush | KeyChange

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from ctl.backup.plan.backup import Manifest
-from ctl.render import html
-from ctl.render.formatting import duration, memory, plural, rate
+from ctl.core.render import html
+from ctl.core.render.formatting import duration, memory, plural, rate
 
 
 def backup_page(manifest: Manifest, directory: Path) -> str:

@@ -16,12 +16,12 @@ from ctl.backup.plan.archive.times import format_time
 from ctl.backup.plan.backup import Manifest, ShardFile, ShardSource, TransferProgress, slots_text, to_json
 from ctl.backup.plan.restore import CONFLICTS_KEPT, RestorePlan, RestoreResult
 from ctl.backup.plan.series import SavedBackup, ScheduleResult
-from ctl.render.cluster import print_fitting
-from ctl.render.console import stderr
-from ctl.render.formatting import duration, memory, plural, rate
-from ctl.render.json_output import Json
-from ctl.render.progress import bar
-from ctl.render.terminal import warn
+from ctl.core.render.cluster import print_fitting
+from ctl.core.render.console import stderr
+from ctl.core.render.formatting import duration, memory, plural, rate
+from ctl.core.render.json_output import Json
+from ctl.core.render.progress import bar
+from ctl.core.render.terminal import warn
 from ctl.snapshot import FEW_NODES
 from ctl.text import name_of, one_line, quoted, span
 

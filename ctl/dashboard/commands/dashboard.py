@@ -16,8 +16,9 @@ from tempfile import TemporaryDirectory
 import click
 import trio
 
-from ctl.commands.addresses import LOOPBACK
-from ctl.commands.common import (
+from ctl.changes.execute.journal.autopilot_status import read_status
+from ctl.core.commands.addresses import LOOPBACK
+from ctl.core.commands.common import (
     Addresses,
     ClusterTarget,
     Verb,
@@ -27,7 +28,11 @@ from ctl.commands.common import (
     target,
     target_options,
 )
-from ctl.commands.durations import Duration
+from ctl.core.commands.durations import Duration
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.tls import tls_server
+from ctl.core.plan.clusters import clusters_in
+from ctl.core.render.console import say
 from ctl.dashboard.commands.key_routes import BODY_MAX, KeyRoutes
 from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import USER, AccessControl, is_this_machine
@@ -35,11 +40,6 @@ from ctl.dashboard.execute.changes import ChangeLauncher, environment_of
 from ctl.dashboard.execute.details import DetailsCollector
 from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.connect.tls import tls_server
-from ctl.execute.journal.autopilot_status import read_status
-from ctl.plan.clusters import clusters_in
-from ctl.render.console import say
 from ctl.snapshot import Address
 from ctl.text import json_text
 from ctl.watch.execute import Sampler

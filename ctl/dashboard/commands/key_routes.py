@@ -11,6 +11,8 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import asdict
 
+from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors
+from ctl.core.render.json_output import Json
 from ctl.dashboard.execute.keys import edits
 from ctl.dashboard.execute.keys.scan import KeyScan
 from ctl.dashboard.execute.keys.series import read_plot
@@ -20,8 +22,6 @@ from ctl.dashboard.plan.key_edits import Edit, command_line, element_commands
 from ctl.dashboard.plan.notation import parse_number, parse_search, unescape, utf8
 from ctl.dashboard.plan.value_page import PageRequest
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.fleet import Fleet, as_ctl_errors
-from ctl.render.json_output import Json
 from ctl.snapshot import ClusterSnapshot
 
 READS = ("scan", "read", "plot")

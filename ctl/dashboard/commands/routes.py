@@ -6,6 +6,8 @@ import json
 from collections.abc import AsyncGenerator
 from importlib.resources import files
 
+from ctl.changes.render.autopilot_status import autopilot_fields
+from ctl.core.render.json_output import Json
 from ctl.dashboard import render as dashboard
 from ctl.dashboard.commands.key_routes import EDITS, READS, KeyRoutes
 from ctl.dashboard.execute.access import HEADERS, AccessControl, text
@@ -13,8 +15,6 @@ from ctl.dashboard.execute.changes import ChangeLauncher
 from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.dashboard.render import event
 from ctl.errors import CtlError, UsageError
-from ctl.render.autopilot_status import autopilot_fields
-from ctl.render.json_output import Json
 from ctl.text import json_text
 from node.base.http_server import BODY_MAX, Reply, Request
 

@@ -19,10 +19,10 @@ from typing import Any, Literal
 
 import trio
 
+from ctl.changes.plan.step_titles import SECRETS
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.local.cluster import LocalCluster
-from ctl.plan.step_titles import SECRETS
+from ctl.local.execute.cluster import LocalCluster
 from ctl.snapshot import Address
 from ctl.text import quoted, without_urls
 

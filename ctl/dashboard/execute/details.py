@@ -9,14 +9,14 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.read.gather import gather
+from ctl.core.execute.read.inspection import inspection_of
+from ctl.core.execute.read.key_counts import slot_stats
 from ctl.dashboard.plan.hot_spots import LISTED, BusySlot, SlotLoads, busiest_slots
 from ctl.doctor.execute import examination_of
 from ctl.doctor.plan.facts import Examination
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.read.gather import gather
-from ctl.execute.read.inspection import inspection_of
-from ctl.execute.read.key_counts import slot_stats
 from ctl.hot_keys.execute import track
 from ctl.hot_keys.plan import CostlyKey, costliest
 from ctl.inspection import Inspection

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ctl.drill.plan.timeline import TimelineEvent, marks_of
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.log_files import read_from, tail
+from ctl.local.execute.cluster import LocalCluster, LocalNode
+from ctl.local.execute.log_files import read_from, tail
 
 LINES = 3000
 MARKS_KEPT = 2000

@@ -13,16 +13,16 @@ from typing import TypeAlias
 
 import trio
 
+from ctl.changes.execute.journal.journal import at_work, journals_of, unfinished
+from ctl.changes.plan.autopilot_status import AutopilotStatus
 from ctl.dashboard.execute.details import ClusterDetails
 from ctl.dashboard.execute.log_events import LogEventReader
 from ctl.dashboard.plan.change_progress import ChangeProgress, ProgressTracker
 from ctl.dashboard.plan.failovers import FailoverTimeline, takeovers
 from ctl.drill.plan.timeline import mark_of
 from ctl.errors import CtlError
-from ctl.execute.journal.journal import at_work, journals_of, unfinished
-from ctl.execute.local.cluster import LocalCluster
-from ctl.plan.autopilot_status import AutopilotStatus
-from ctl.plan.findings.unfinished import begun
+from ctl.health.plan.findings.unfinished import begun
+from ctl.local.execute.cluster import LocalCluster
 from ctl.snapshot import ClusterSnapshot
 from ctl.watch.execute import every
 from ctl.watch.plan.events import ClusterEvent, Sample, events

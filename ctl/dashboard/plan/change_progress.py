@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ctl.plan.change import Change
+from ctl.changes.plan.change import Change
 from ctl.snapshot import ClusterSnapshot, owners
 from gossip.slots import SlotSet
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from ctl.core.plan.sizes import MIB, size
 from ctl.doctor.plan.facts import Examination, number
-from ctl.plan.findings.finding import Finding
-from ctl.plan.sizes import MIB, size
+from ctl.health.plan.findings.finding import Finding
 from ctl.snapshot import Member
 
 UNEVEN_RATIO = 3

@@ -15,12 +15,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
+from ctl.core.plan.sizes import size
 from ctl.doctor.plan import balance, load
 from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number
-from ctl.plan.durable import CONFIRMED
-from ctl.plan.findings import backups, disks, logins, nodes, replication, streams
-from ctl.plan.findings.finding import SEVERITIES, Check, Finding
-from ctl.plan.sizes import size
+from ctl.health.plan.findings import backups, disks, logins, nodes, replication, streams
+from ctl.health.plan.findings.finding import SEVERITIES, Check, Finding
+from ctl.roles.plan.durable import CONFIRMED
 from ctl.snapshot import Member, keys_by_database
 
 __all__ = ["CHECKLIST", "diagnose"]

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from ctl.health.plan.findings.finding import names
 from ctl.inspection import Inspection
 from ctl.memory.plan import MemoryScan
-from ctl.plan.findings.finding import names
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import listed
 

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Literal
 
+from ctl.core.plan.sizes import MIB, size
 from ctl.doctor.plan.facts import (
     Examination,
     LargeCommand,
@@ -20,9 +21,8 @@ from ctl.doctor.plan.facts import (
     number,
     per_node,
 )
+from ctl.health.plan.findings.finding import Finding, count
 from ctl.memory.plan import BIG_KEY_BYTES, HOT_FREQUENCY
-from ctl.plan.findings.finding import Finding, count
-from ctl.plan.sizes import MIB, size
 from ctl.snapshot import Member
 
 MEMORY_SHARE = 0.8

@@ -8,24 +8,32 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.common import ClusterTarget, confirm, json_option, run, target, target_options, yes_option
-from ctl.commands.durations import Duration
-from ctl.commands.successors import replica_comparison
+from ctl.core.commands.common import (
+    ClusterTarget,
+    confirm,
+    json_option,
+    run,
+    target,
+    target_options,
+    yes_option,
+)
+from ctl.core.commands.durations import Duration
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import gather, require_own_addresses
+from ctl.core.execute.read.settings import CONFIG, REFUSE_EMPTY, node_timeout, readable_settings, settings_of
+from ctl.core.plan.steps import PlanError
+from ctl.core.render.console import stderr
+from ctl.core.render.progress import progress
 from ctl.drill.commands.output import FILE, limits_of, pages_of, report_options, show
 from ctl.drill.execute.run import DrillOptions, run_drill
 from ctl.drill.plan.audit import audit
 from ctl.drill.plan.drill import Drill, Kind, outage_risks, plan_drill, refusal_risks
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.render.report import print_plan
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.read.gather import gather, require_own_addresses
-from ctl.execute.read.settings import CONFIG, REFUSE_EMPTY, node_timeout, readable_settings, settings_of
-from ctl.execute.roles.durable import required_replicas
-from ctl.plan.durable import restart_risks
-from ctl.plan.rolling import PERSISTENCE, require_persistence, without_replica
-from ctl.plan.steps import PlanError
-from ctl.render.console import stderr
-from ctl.render.progress import progress
+from ctl.restarts.plan.rolling import PERSISTENCE, require_persistence, without_replica
+from ctl.roles.commands.successors import replica_comparison
+from ctl.roles.execute.durable import required_replicas
+from ctl.roles.plan.durable import restart_risks
 from ctl.sentinel.commands.common import (
     as_sentinel_options,
     own_options,

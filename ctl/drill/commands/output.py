@@ -9,14 +9,14 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.durations import Duration
-from ctl.commands.report_files import html_option, require_writable, write_pages
+from ctl.core.commands.durations import Duration
+from ctl.core.commands.report_files import html_option, require_writable, write_pages
+from ctl.core.render import json_output
+from ctl.core.render.console import say, stdout
 from ctl.drill.plan.report import DrillLimits, DrillReport
 from ctl.drill.render.page import drill_page
 from ctl.drill.render.report import document, page, print_report
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, CtlError, UsageError
-from ctl.render import json_output
-from ctl.render.console import say, stdout
 
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 Pages = Mapping[Path, Callable[[DrillReport, Path], str]]

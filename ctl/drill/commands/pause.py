@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import Verb
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import Verb
 from ctl.drill.commands.common import command_options, drill, drill_options, duration_option, sentinel_options
 
 

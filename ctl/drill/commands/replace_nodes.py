@@ -10,15 +10,15 @@ import click
 
 from ctl.autopilot.execute.spec_source import SpecFile
 from ctl.autopilot.plan.spec import Spec
-from ctl.commands.addresses import node_name
-from ctl.commands.common import ClusterTarget, Verb
-from ctl.commands.durations import Duration
+from ctl.changes.execute.journal.autopilot_status import read_status
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import ClusterTarget, Verb
+from ctl.core.commands.durations import Duration
 from ctl.drill.commands.common import drill, drill_options
 from ctl.drill.commands.output import FILE
 from ctl.drill.plan.autopilot import GRACE_PERIOD_S, with_autopilot
 from ctl.drill.plan.drill import Drill
 from ctl.errors import UsageError
-from ctl.execute.journal.autopilot_status import read_status
 
 TIMEOUT_S = 300.0
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, json_option
+from ctl.core.commands.common import Verb, json_option
 from ctl.drill.commands.output import limits_of, pages_of, report_options, show
 from ctl.drill.execute.history_file import read_history
 from ctl.drill.plan.audit import audit

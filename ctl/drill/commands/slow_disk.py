@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import Verb
-from ctl.commands.durations import Duration
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import Verb
+from ctl.core.commands.durations import Duration
 from ctl.drill.commands.common import drill, drill_options
 
 

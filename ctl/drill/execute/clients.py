@@ -18,12 +18,12 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.identity import IdentityError
+from ctl.core.execute.connect.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
 from ctl.drill.execute.discovery import Discovery
 from ctl.drill.plan.history import FOREIGN, Read, Write, WriteOutcome
 from ctl.drill.plan.records import ClientError, CompletedWrite, DrillRecords, FinalValue
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.connect.identity import IdentityError
-from ctl.execute.connect.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
 from ctl.snapshot import OTHER_NODE, Address
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from node.resp.client import Client, ConnectError, LinkError, Reply, ReplyError, TimedOut

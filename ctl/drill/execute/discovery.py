@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from ctl.execute.connect.fleet import Credentials
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot, server_addresses
 from ctl.snapshot import Address, Expected

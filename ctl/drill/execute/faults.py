@@ -12,14 +12,14 @@ import signal
 from functools import partial
 from typing import Protocol
 
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.shell import DeadMansSwitch
 from ctl.drill.plan.drill import Drill
 from ctl.errors import CtlError, UnreachableError, UsageError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.connect.shell import DeadMansSwitch
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.processes import Process, send_signal, terminate
-from ctl.execute.local.proxy_port import leave_shared_port
-from ctl.execute.restarts.restart import local_node, run_command, start_again, variables_of
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.processes import Process, send_signal, terminate
+from ctl.local.execute.proxy_port import leave_shared_port
+from ctl.restarts.execute.restart import local_node, run_command, start_again, variables_of
 from ctl.snapshot import Address, Member
 from node.resp.client import LinkError, ReplyError
 

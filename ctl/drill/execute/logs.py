@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ctl.drill.plan.timeline import TimelineEvent, marks_of
-from ctl.execute.local.cluster import LocalCluster
+from ctl.local.execute.cluster import LocalCluster
 
 
 class LogCollector:

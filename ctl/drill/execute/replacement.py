@@ -20,6 +20,12 @@ import trio
 from ctl.autopilot.execute.loop import Autopilot
 from ctl.autopilot.plan.log import Entry
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.execute.change import ChangeTarget
+from ctl.changes.execute.journal.autopilot_status import holding_autopilot, read_holds, read_status
+from ctl.changes.plan.autopilot_status import AutopilotStatus
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import gather, pause_after
+from ctl.core.plan.steps import Note, OnEvent, Waiting
 from ctl.drill.plan.drill import Drill
 from ctl.drill.plan.records import DrillRecords, NodeDestroyed, RedundancyRestored, VerdictNote
 from ctl.drill.plan.redundancy import (
@@ -33,18 +39,12 @@ from ctl.drill.plan.redundancy import (
 )
 from ctl.drill.plan.timeline import TimelineEvent
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.changes.change import ChangeTarget
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.journal.autopilot_status import holding_autopilot, read_holds, read_status
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.kept_files import move_kept_copies
-from ctl.execute.local.node_files import remove_tree
-from ctl.execute.local.processes import send_signal
-from ctl.execute.read.gather import gather, pause_after
-from ctl.execute.restarts.restart import local_node, run_command
-from ctl.plan.autopilot_status import AutopilotStatus
-from ctl.plan.steps import Note, OnEvent, Waiting
+from ctl.local.execute import cluster as local
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.kept_files import move_kept_copies
+from ctl.local.execute.node_files import remove_tree
+from ctl.local.execute.processes import send_signal
+from ctl.restarts.execute.restart import local_node, run_command
 from ctl.snapshot import Member
 
 LOOK_EVERY_S = 0.1

@@ -21,6 +21,15 @@ from typing import TypeVar
 
 import trio
 
+from ctl.changes.execute.change import ChangeTarget
+from ctl.changes.execute.journal.autopilot_status import holding_autopilot
+from ctl.changes.execute.journal.drill_lock import DrillLock, drill_lock
+from ctl.core.execute.connect.fleet import Credentials, Fleet, primary_exception
+from ctl.core.execute.read.aof import await_aof
+from ctl.core.execute.read.full_disks import require_surviving_copies
+from ctl.core.execute.read.gather import gather
+from ctl.core.execute.read.settings import readable_settings
+from ctl.core.plan.steps import Event, Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.drill.execute.clients import ClientGroup, ShardSlots, Workload
 from ctl.drill.execute.discovery import Discovery, nodes_guide, sentinels_guide
 from ctl.drill.execute.faults import Fault, fault_for
@@ -33,23 +42,14 @@ from ctl.drill.plan.records import DrillRecords, DrillSetup, Stage, StageReached
 from ctl.drill.plan.report import DrillLimits
 from ctl.drill.plan.timeline import TimelineEvent, mark_of, sentinel_marks
 from ctl.errors import CtlError, StoppedByUserError
-from ctl.execute.changes.change import ChangeTarget
-from ctl.execute.connect.fleet import Credentials, Fleet, primary_exception
-from ctl.execute.journal.autopilot_status import holding_autopilot
-from ctl.execute.journal.drill_lock import DrillLock, drill_lock
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded
-from ctl.execute.local.save_state import keeping_edits_in_failover, save_state
-from ctl.execute.read.aof import await_aof
-from ctl.execute.read.full_disks import require_surviving_copies
-from ctl.execute.read.gather import gather
-from ctl.execute.read.settings import readable_settings
-from ctl.execute.restarts.former_state import StateKeeper, require_latest_file, shortfall_of
-from ctl.execute.restarts.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
-from ctl.execute.restarts.rolling import RollingRestart, until_well
-from ctl.execute.roles.successors import CompareReplica, SuccessorCheck
-from ctl.plan.rolling import without_replica
-from ctl.plan.steps import Event, Note, OnEvent, StageDone, StageStarted, Waiting
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.node_files import DATA_NAMES, loaded_file, loaded_path, require_loaded
+from ctl.local.execute.save_state import keeping_edits_in_failover, save_state
+from ctl.restarts.execute.former_state import StateKeeper, require_latest_file, shortfall_of
+from ctl.restarts.execute.restart import LocalRestarter, Restarter, StopStartCommands, run_id_of
+from ctl.restarts.execute.rolling import RollingRestart, until_well
+from ctl.restarts.plan.rolling import without_replica
+from ctl.roles.execute.successors import CompareReplica, SuccessorCheck
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.snapshot import SentinelSnapshot

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.node_files import save_data
-from ctl.execute.read.settings import readable_settings
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.settings import readable_settings
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.node_files import save_data
 from ctl.snapshot import Address
 
 

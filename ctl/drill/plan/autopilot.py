@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.plan.autopilot_status import AutopilotStatus
+from ctl.core.plan.steps import PlanError
 from ctl.drill.plan.drill import Drill
 from ctl.drill.plan.redundancy import Shape
 from ctl.errors import UsageError
-from ctl.plan.autopilot_status import AutopilotStatus
-from ctl.plan.steps import PlanError
 from ctl.text import listed
 
 GRACE_PERIOD_S = 1.0

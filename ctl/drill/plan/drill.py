@@ -11,14 +11,13 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.plan.only_copy import may_have_data_file
+from ctl.core.plan.steps import PlanError
 from ctl.drill.plan.redundancy import Shape, require_expendable, role_of
 from ctl.errors import UsageError
+from ctl.health.plan.findings.finding import names
 from ctl.node_names import split_names
-from ctl.plan.durable import is_durable
-from ctl.plan.failover import find_one
-from ctl.plan.findings.finding import names
-from ctl.plan.only_copy import may_have_data_file
-from ctl.plan.rolling import (
+from ctl.restarts.plan.rolling import (
     outages,
     require_fit_replicas,
     require_health,
@@ -26,7 +25,8 @@ from ctl.plan.rolling import (
     restart_order,
     without_replica,
 )
-from ctl.plan.steps import PlanError
+from ctl.roles.plan.durable import is_durable
+from ctl.roles.plan.failover import find_one
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, Member
 from ctl.text import count, listed
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
-from ctl.plan.autopilot_status import AutopilotStatus
-from ctl.plan.clocks import require_no_skew
-from ctl.plan.rolling import require_fit_replicas
-from ctl.plan.steps import PlanError
-from ctl.plan.voters import AUTO
+from ctl.changes.plan.autopilot_status import AutopilotStatus
+from ctl.core.plan.clocks import require_no_skew
+from ctl.core.plan.steps import PlanError
+from ctl.restarts.plan.rolling import require_fit_replicas
+from ctl.roles.plan.voters import AUTO
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from ctl.text import count
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from ctl.drill.plan.outage import Outage
-from ctl.plan.log_lines import parse_line
+from ctl.local.plan.log_lines import parse_line
 from ctl.sentinel.snapshot import SentinelView, address_of, flags_of
 from ctl.watch.plan.events import ClusterEvent
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from ctl.core.render import html
+from ctl.core.render.formatting import duration
+from ctl.core.render.html import Html
 from ctl.drill.plan.outage import Outage
 from ctl.drill.plan.report import DrillReport
 from ctl.drill.plan.throughput import Throughput
 from ctl.drill.plan.timeline import Milestone
 from ctl.drill.render.tables import LISTED_MAX, Section, heading, sections, verdict_label
-from ctl.render import html
-from ctl.render.formatting import duration
-from ctl.render.html import Html
 
 HEALED = "healed"
 _APART = (HEALED, "all is well again")

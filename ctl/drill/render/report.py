@@ -9,12 +9,12 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from ctl.core.render.json_output import Json
+from ctl.core.render.terminal import warn
 from ctl.drill.plan.drill import Drill
 from ctl.drill.plan.report import DrillReport
 from ctl.drill.render.page import drill_page
 from ctl.drill.render.tables import Section, heading, sections, verdict_label
-from ctl.render.json_output import Json
-from ctl.render.terminal import warn
 
 
 def print_plan(console: Console, drill: Drill) -> None:

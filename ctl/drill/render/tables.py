@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from ctl.core.render.formatting import plural
 from ctl.drill.plan.report import DrillReport
 from ctl.drill.plan.timeline import Milestone, TimelineEvent
-from ctl.render.formatting import plural
 
 LISTED_MAX = 20
 MARKS_MAX = 60

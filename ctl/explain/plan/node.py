@@ -15,10 +15,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from ctl.explain.plan.slot import Explanation, Statement
+from ctl.health.plan.findings.finding import count, names, role
+from ctl.health.plan.findings.streams import stream_error
 from ctl.inspection import Inspection
-from ctl.plan.failover import override_option, possible_loss
-from ctl.plan.findings.finding import count, names, role
-from ctl.plan.findings.streams import stream_error
+from ctl.roles.plan.failover import override_option, possible_loss
 from ctl.snapshot import ClusterSnapshot, Member, NodeLine, NodeView, VoterSet, lag_bytes, majority_of
 from ctl.text import shortened
 from gossip.bus.silence import VOTERS_MS

@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from ctl.health.plan.findings.finding import count, names
+from ctl.health.plan.findings.slots import AWAIT_HANDOVER, lone_node_advice
 from ctl.inspection import Inspection
-from ctl.plan.failover import find_one
-from ctl.plan.findings.finding import count, names
-from ctl.plan.findings.slots import AWAIT_HANDOVER, lone_node_advice
-from ctl.plan.unsharded import databases_in
+from ctl.roles.plan.failover import find_one
+from ctl.slots.plan.unsharded import databases_in
 from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
 from ctl.text import name_of
 from gossip.slots import SLOT_COUNT, SlotSet, crc16, database_slot, key_slot, slot_in

@@ -28,9 +28,9 @@ from ctl.backup.plan import stream as rules
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, RestoreResult
 from ctl.backup.plan.stream import Argv, CommandInfo, title_of
+from ctl.changes.execute.journal.lock import is_ctl_key
+from ctl.core.execute.read.memory import memory_remedy
 from ctl.errors import CtlError
-from ctl.execute.journal.lock import is_ctl_key
-from ctl.execute.read.memory import memory_remedy
 from ctl.importing.execute.journal import ImportJournal
 from ctl.importing.execute.target import LiveTarget, ResyncError, SourceLostDataError
 from ctl.sources.execute.clocks import shifted_time

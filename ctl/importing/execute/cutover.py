@@ -23,14 +23,14 @@ from functools import partial
 import trio
 
 from ctl.backup.execute.restore.preconditions import require_commands
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.read.aof import NoAofError
+from ctl.core.execute.read.gather import gather, hint_for, past_proxy, refused
+from ctl.core.execute.read.users import rewrite_config
+from ctl.core.plan.loss_signs import calls_in
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.call import call_each
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.read.aof import NoAofError
-from ctl.execute.read.gather import gather, hint_for, past_proxy, refused
-from ctl.execute.read.users import rewrite_config
 from ctl.pin import Answer, Pin, server_ids
-from ctl.plan.loss_signs import calls_in
 from ctl.snapshot import Address, Expected, parse_info, pinned, server_name
 from ctl.sources.execute.hints import require_data_server
 from ctl.sources.plan.origin import is_keydb

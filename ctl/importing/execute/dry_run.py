@@ -18,7 +18,7 @@ from ctl.backup.execute.restore.preconditions import require_commands
 from ctl.backup.execute.restore.run import databases_of, pieces_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
-from ctl.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.importing.execute.files import cluster_offset_ms
 from ctl.importing.execute.run import ImportOptions, read_servers, unmoved
 from ctl.importing.execute.users import copy_users, give_user

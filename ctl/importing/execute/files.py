@@ -12,8 +12,8 @@ from ctl.backup.execute.restore.run import databases_of, pieces_of, require_writ
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import RestoreResult
-from ctl.execute.keys.losses import noting_losses
-from ctl.execute.keys.routes import SlotRouter
+from ctl.core.execute.keys.losses import noting_losses
+from ctl.core.execute.keys.routes import SlotRouter
 from ctl.importing.execute.run import GO_ON, ImportOptions, require_no_loss
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.plan.origin import DataSource

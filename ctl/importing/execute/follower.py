@@ -28,11 +28,10 @@ from ctl.backup.execute.restore.load import KeyLoader, RdbFeeder
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import RestoreResult
 from ctl.backup.plan.stream import Argv
-from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Command
-from ctl.execute.keys.batches import dump_batches, dumps, exchange_for, replies_of
-from ctl.execute.keys.rdb import READ_BYTES, of_kind
-from ctl.execute.keys.replication_link import (
+from ctl.core.execute.connect.fleet import Command
+from ctl.core.execute.keys.batches import dump_batches, dumps, exchange_for, replies_of
+from ctl.core.execute.keys.rdb import READ_BYTES, of_kind
+from ctl.core.execute.keys.replication_link import (
     ReplicationPosition,
     SyncRefusedError,
     continue_link,
@@ -40,7 +39,9 @@ from ctl.execute.keys.replication_link import (
     open_link,
     read_stream,
 )
-from ctl.execute.read.gather import refused
+from ctl.core.execute.read.gather import refused
+from ctl.core.plan.engines import SHOAL_AS_REPLICA
+from ctl.errors import CtlError
 from ctl.importing.execute.apply import ApplyContext, SourceDatabase, StreamApplier
 from ctl.importing.execute.run import (
     ImportOptions,
@@ -52,7 +53,6 @@ from ctl.importing.execute.run import (
 from ctl.importing.execute.source import RETRY_S, LiveSource
 from ctl.importing.execute.target import CHANGING, LiveLoader, ResyncError, SourceLostDataError
 from ctl.importing.plan import History
-from ctl.plan.engines import SHOAL_AS_REPLICA
 from ctl.snapshot import Address, parse_info
 from ctl.sources.execute.clocks import Shift
 from ctl.text import name_of

@@ -21,10 +21,10 @@ from pathlib import Path
 
 import trio
 
+from ctl.changes.execute.journal.journal import state_directory
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
 from ctl.errors import CtlError
-from ctl.execute.connect.call import call_each
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.journal.journal import state_directory
 from ctl.importing.execute.journal import accessing
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import LinkError, ReplyError

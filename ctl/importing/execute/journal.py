@@ -30,8 +30,8 @@ from typing import Any
 import msgpack
 
 from ctl.backup.plan.selection import KeySelection
+from ctl.changes.execute.journal.journal import state_directory
 from ctl.errors import CtlError
-from ctl.execute.journal.journal import state_directory
 from ctl.importing.plan import History
 from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import DataSource

@@ -16,10 +16,10 @@ from pathlib import Path
 import trio
 
 from ctl.backup.execute.files import write_error
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.keys.batches import dump_batches, dumps
+from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.keys.batches import dump_batches, dumps
-from ctl.execute.read.gather import refused
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.execute.run import SCAN_KEYS, ImportOptions, knows_deadlines, values_of
 from ctl.importing.execute.source import LiveSource

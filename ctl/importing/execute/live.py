@@ -28,14 +28,17 @@ from ctl.backup.execute.restore.run import databases_of, stoppable, target_of
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress, changed, opened
 from ctl.backup.plan.restore import RestoreResult, check_target
+from ctl.changes.execute.journal.context import primary_addresses
+from ctl.changes.execute.journal.lock import Lock, LockLostError, locked
+from ctl.core.execute.connect.call import read_info
+from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors, concurrently
+from ctl.core.execute.keys.routes import SlotRouter
+from ctl.core.execute.read.announcements import announcing
+from ctl.core.execute.read.gather import gather
+from ctl.core.plan.engines import keeps_import_mode
+from ctl.core.plan.evictions import Evictions
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.call import read_info
-from ctl.execute.connect.fleet import Fleet, as_ctl_errors, concurrently
-from ctl.execute.journal.context import primary_addresses
-from ctl.execute.journal.lock import Lock, LockLostError, locked
-from ctl.execute.keys.routes import SlotRouter
-from ctl.execute.read.announcements import announcing
-from ctl.execute.read.gather import gather
+from ctl.health.plan.findings.imports import EXPIRY_ON
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.cutover import (
     SourceWrites,
@@ -62,9 +65,6 @@ from ctl.importing.execute.target import (
 from ctl.importing.execute.users import copy_users, remove_deleted_users
 from ctl.importing.execute.verifier import SyncVerifier
 from ctl.importing.plan import RESUME, History, Leftovers
-from ctl.plan.engines import keeps_import_mode
-from ctl.plan.evictions import Evictions
-from ctl.plan.findings.imports import EXPIRY_ON
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import Clocks, read_clocks
 from ctl.sources.execute.pauses import without_transactions

@@ -19,11 +19,11 @@ import trio
 from ctl.backup.execute.restore.load import KeyLoader
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import CHOOSE_DATABASE
+from ctl.changes.execute.journal.lock import is_ctl_key
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.keys.replication_link import link_errors
+from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.journal.lock import is_ctl_key
-from ctl.execute.keys.replication_link import link_errors
-from ctl.execute.read.gather import refused
 from ctl.importing.execute.follower import POLL_S, STALE_KEYS, FollowedShard, Follower
 from ctl.importing.execute.run import copy_by_scan, dumped
 from ctl.importing.execute.target import ResyncError, SourceLostDataError

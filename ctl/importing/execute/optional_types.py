@@ -11,9 +11,9 @@ from functools import partial
 
 import trio
 
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.keys.scan import Scan
-from ctl.plan.optional_types import EXPIRING_FIELDS, TYPES, TypeCount
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.keys.scan import Scan
+from ctl.core.plan.optional_types import EXPIRING_FIELDS, TYPES, TypeCount
 from ctl.snapshot import Address
 from node.resp.client import ReplyError
 

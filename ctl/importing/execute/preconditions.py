@@ -13,11 +13,14 @@ from ctl.backup.execute.restore.run import databases_of
 from ctl.backup.plan.backup import opened
 from ctl.backup.plan.restore import RestorePlan
 from ctl.backup.plan.stream import CommandInfo
+from ctl.changes.execute.journal.context import primary_addresses
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors
+from ctl.core.execute.read.gather import gather, hint_for
+from ctl.core.plan.optional_types import command_for
+from ctl.core.plan.steps import PlanError
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.call import call_each
-from ctl.execute.connect.fleet import Fleet, as_ctl_errors
-from ctl.execute.journal.context import primary_addresses
-from ctl.execute.read.gather import gather, hint_for
+from ctl.health.plan.findings.imports import EXPIRY_ON
 from ctl.importing.execute.cutover import SourceWrites, script_calls, script_warnings
 from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal
@@ -28,9 +31,6 @@ from ctl.importing.execute.run import ImportOptions, require_elected
 from ctl.importing.execute.source import LiveSource
 from ctl.importing.execute.users import source_users
 from ctl.importing.plan import OLDER_VALUES, plan_import
-from ctl.plan.findings.imports import EXPIRY_ON
-from ctl.plan.optional_types import command_for
-from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import check_defaults

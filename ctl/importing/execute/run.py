@@ -31,29 +31,29 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import OwnedKeyFilter, TransferProgress, changed, choose_sources, unelected
 from ctl.backup.plan.restore import DatabaseMap, RestoreResult
 from ctl.backup.plan.selection import KeySelection
+from ctl.core.execute.connect.call import read_info
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.redirects import REDIRECTS
+from ctl.core.execute.keys.batches import dump_batches, dumps, exchange_for
+from ctl.core.execute.keys.losses import PossibleLoss, noting_losses
+from ctl.core.execute.keys.rdb import Cutter, Item, Library
+from ctl.core.execute.keys.replication_link import link_errors, open_link
+from ctl.core.execute.keys.routes import SlotRouter
+from ctl.core.execute.keys.scan import BatchScan, read_page
+from ctl.core.execute.read.definitions import means_none
+from ctl.core.execute.read.gather import gather, hint_for, past_proxy, refused
+from ctl.core.plan.engines import SHOAL_AS_REPLICA
+from ctl.core.plan.evictions import Evictions
+from ctl.core.plan.loss_signs import is_stale
+from ctl.core.plan.steps import PlanError
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.call import read_info
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.connect.redirects import REDIRECTS
-from ctl.execute.keys.batches import dump_batches, dumps, exchange_for
-from ctl.execute.keys.losses import PossibleLoss, noting_losses
-from ctl.execute.keys.rdb import Cutter, Item, Library
-from ctl.execute.keys.replication_link import link_errors, open_link
-from ctl.execute.keys.routes import SlotRouter
-from ctl.execute.keys.scan import BatchScan, read_page
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.read.definitions import means_none
-from ctl.execute.read.gather import gather, hint_for, past_proxy, refused
 from ctl.importing.execute.cutover import refusing, replicas_of
 from ctl.importing.execute.optional_types import rare_at
 from ctl.importing.execute.target import CHANGING, ResyncError
 from ctl.importing.execute.users import copy_users
 from ctl.importing.plan import Leftovers, Mode
+from ctl.local.execute.cluster import LocalCluster
 from ctl.pin import Answer, Pin, server_ids
-from ctl.plan.engines import SHOAL_AS_REPLICA
-from ctl.plan.evictions import Evictions
-from ctl.plan.loss_signs import is_stale
-from ctl.plan.steps import PlanError
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from ctl.sources.execute.clocks import Shift, read_clocks
 from ctl.sources.execute.hints import require_data_server

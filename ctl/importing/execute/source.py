@@ -14,15 +14,15 @@ from functools import partial
 import trio
 
 from ctl.backup.plan.backup import changed, opened, slots_text
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.read.gather import gather
+from ctl.core.plan.evictions import Evictions
+from ctl.core.plan.loss_signs import FLUSHES, calls_in, counters_in, is_stale
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.read.gather import gather
 from ctl.importing.execute.cutover import replicas_of
 from ctl.importing.execute.run import ImportOptions, inspect_server
 from ctl.importing.execute.target import ResyncError
 from ctl.importing.plan import History, lost_data, possible_loss
-from ctl.plan.evictions import Evictions
-from ctl.plan.loss_signs import FLUSHES, calls_in, counters_in, is_stale
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_cluster_nodes, parse_info
 from ctl.sources.plan.origin import DataSource
 from ctl.text import count

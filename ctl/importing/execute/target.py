@@ -36,25 +36,25 @@ from ctl.backup.execute.restore.load import (
 )
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.backup.plan.selection import KeySelection
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.connect.fleet import PASSING_ERRORS, Command, Fleet, concurrently
+from ctl.core.execute.connect.large_requests import pipeline_of_any_size
+from ctl.core.execute.connect.redirects import REDIRECTS
+from ctl.core.execute.keys.batches import EXISTS, KeyCommands, each_key, exchange_for
+from ctl.core.execute.keys.eviction_watch import GROWTH, KEY_BYTES, MARK, needed_bytes, needed_for
+from ctl.core.execute.keys.rdb import of_kind
+from ctl.core.execute.keys.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
+from ctl.core.execute.keys.scan import BatchScan, read_page
+from ctl.core.execute.read.announcements import Announcer
+from ctl.core.execute.read.databases import filled_databases
+from ctl.core.execute.read.gather import gather, refused
+from ctl.core.plan.loss_signs import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics
+from ctl.core.plan.optional_types import EXPIRING_FIELDS
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.call import call_each
-from ctl.execute.connect.fleet import PASSING_ERRORS, Command, Fleet, concurrently
-from ctl.execute.connect.large_requests import pipeline_of_any_size
-from ctl.execute.connect.redirects import REDIRECTS
-from ctl.execute.keys.batches import EXISTS, KeyCommands, each_key, exchange_for
-from ctl.execute.keys.eviction_watch import GROWTH, KEY_BYTES, MARK, needed_bytes, needed_for
-from ctl.execute.keys.rdb import of_kind
-from ctl.execute.keys.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
-from ctl.execute.keys.scan import BatchScan, read_page
-from ctl.execute.read.announcements import Announcer
-from ctl.execute.read.databases import filled_databases
-from ctl.execute.read.gather import gather, refused
 from ctl.importing.execute.import_mode import ModeMarks, in_import_mode
 from ctl.importing.execute.journal import ImportJournal, Removal
 from ctl.importing.plan import DECIDE
-from ctl.plan.capacity import caches, evicted_between
-from ctl.plan.loss_signs import FLUSHES, OF_SOME_DATABASES, calls_in, has_reset_statistics
-from ctl.plan.optional_types import EXPIRING_FIELDS
+from ctl.slots.plan.capacity import caches, evicted_between
 from ctl.snapshot import Address, ClusterSnapshot, keys_by_database, parse_info
 from node.formats.batches.keys import KeyBatch
 from node.formats.batches.names import NameTable

@@ -9,18 +9,18 @@ import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 
+from ctl.access.plan.users import renumbered, shared
 from ctl.backup.plan.restore import Existing, RestoreResult
 from ctl.backup.plan.selection import KeySelection
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.keys.routes import SlotRouter
+from ctl.core.execute.read.gather import gather, some_are_silent
+from ctl.core.execute.read.sharing import can_share, publish
+from ctl.core.execute.read.users import give_users, save, users_of
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.keys.routes import SlotRouter
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.save_state import keeping_edits
-from ctl.execute.read.gather import gather, some_are_silent
-from ctl.execute.read.sharing import can_share, publish
-from ctl.execute.read.users import give_users, save, users_of
 from ctl.inspection import user_digest
-from ctl.plan.users import renumbered, shared
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.save_state import keeping_edits
 from ctl.snapshot import Address, ClusterSnapshot, server_name
 from ctl.sources.plan.origin import DataSource
 from ctl.text import listed

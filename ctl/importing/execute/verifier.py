@@ -15,9 +15,10 @@ from functools import partial
 
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.selection import EVERYTHING
+from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.execute.keys.scan import Scan
+from ctl.core.plan.loss_signs import calls_in
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import concurrently
-from ctl.execute.keys.scan import Scan
 from ctl.importing.execute.apply import ApplyContext
 from ctl.importing.execute.follower import Follower
 from ctl.importing.execute.leftovers import leftover_definitions
@@ -26,7 +27,6 @@ from ctl.importing.execute.run import ImportOptions
 from ctl.importing.execute.source import LiveSource
 from ctl.importing.execute.target import SCAN_KEYS, ResyncError
 from ctl.importing.plan import History
-from ctl.plan.loss_signs import calls_in
 from ctl.sources.execute.clocks import Clocks
 from ctl.sources.execute.defaults import check_defaults
 from ctl.sources.plan.origin import databases_to_scan

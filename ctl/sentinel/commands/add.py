@@ -6,14 +6,14 @@ from typing import Any
 
 import click
 
-from ctl.commands.addresses import address
-from ctl.commands.common import Verb, confirm, json_option, run, yes_option
-from ctl.commands.durations import Duration
+from ctl.core.commands.addresses import address
+from ctl.core.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.core.commands.durations import Duration
+from ctl.core.execute.read.gather import require_own_addresses
+from ctl.core.plan.steps import Note, OnEvent
+from ctl.core.render.console import say
+from ctl.core.render.progress import progress_with_notes
 from ctl.errors import UsageError
-from ctl.execute.read.gather import require_own_addresses
-from ctl.plan.steps import Note, OnEvent
-from ctl.render.console import say
-from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.membership import (

@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
-from ctl.commands.apply import read_plan
-from ctl.commands.change import ask_and_run
-from ctl.commands.common import Verb
+from ctl.changes.commands.apply import read_plan
+from ctl.changes.commands.change import ask_and_run
+from ctl.core.commands.common import Verb
 from ctl.sentinel.commands.change import SentinelChangeOptions, watched_run_options
 
 

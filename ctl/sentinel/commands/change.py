@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ctl.commands.change import ChangeOptions, Decorated, plan_options, timeout_option
-from ctl.commands.common import ClusterTarget, json_option, yes_option
-from ctl.commands.report_files import html_option
-from ctl.render.json_output import Json
+from ctl.changes.commands.change import ChangeOptions, Decorated, plan_options, timeout_option
+from ctl.core.commands.common import ClusterTarget, json_option, yes_option
+from ctl.core.commands.report_files import html_option
+from ctl.core.render.json_output import Json
 from ctl.sentinel import render
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.execute.deployment import SentinelDeployment

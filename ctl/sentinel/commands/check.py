@@ -6,10 +6,10 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, addresses_argument, json_option, run
-from ctl.commands.findings import fail_on_option, report_findings
-from ctl.commands.unfinished import unfinished_findings
-from ctl.execute.read.inspection import inspection_of
+from ctl.changes.commands.unfinished import unfinished_findings
+from ctl.core.commands.common import Verb, addresses_argument, json_option, run
+from ctl.core.execute.read.inspection import inspection_of
+from ctl.health.commands.findings import fail_on_option, report_findings
 from ctl.inspection import Inspection
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.execute.gather import MonitoredPrimary

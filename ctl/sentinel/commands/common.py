@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.commands.addresses import addresses, login_in_urls
-from ctl.commands.common import (
+from ctl.core.commands.addresses import addresses, login_in_urls
+from ctl.core.commands.common import (
     SharedOption,
     credentials,
     credentials_options,
@@ -21,7 +21,7 @@ from ctl.commands.common import (
     seeds_of,
 )
 from ctl.errors import UsageError
-from ctl.execute.local.cluster import LocalCluster, load, require_original
+from ctl.local.execute.cluster import LocalCluster, load, require_original
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.execute.local import watch_of
 from ctl.snapshot import pinned

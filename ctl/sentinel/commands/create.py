@@ -7,20 +7,20 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from ctl.commands.common import credentials, credentials_options, json_option, run
-from ctl.commands.create import (
+from ctl.core.commands.common import credentials, credentials_options, json_option, run
+from ctl.core.commands.durations import Duration
+from ctl.core.render.formatting import plural
+from ctl.core.render.progress import progress_with_notes
+from ctl.errors import UsageError
+from ctl.local.execute.cluster import server_command
+from ctl.local.execute.node_conf import parse_options, with_password
+from ctl.membership.commands.create import (
     DIRECTIVES,
     CreateVerb,
     check_host,
     durable_option,
     with_durable,
 )
-from ctl.commands.durations import Duration
-from ctl.errors import UsageError
-from ctl.execute.local.cluster import server_command
-from ctl.execute.local.node_conf import parse_options, with_password
-from ctl.render.formatting import plural
-from ctl.render.progress import progress_with_notes
 from ctl.sentinel.commands.common import directory_option
 from ctl.sentinel.execute.local import SentinelSpec, create_watched
 from ctl.sentinel.render import show_created

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.common import Verb, json_option, yes_option
-from ctl.commands.destroy import destroy
-from ctl.commands.durations import Duration
+from ctl.core.commands.common import Verb, json_option, yes_option
+from ctl.core.commands.durations import Duration
+from ctl.local.commands.destroy import destroy
 from ctl.sentinel.commands.common import directory_option, local_sentinels
 
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, addresses_argument, json_option, run
-from ctl.commands.findings import fail_on_option, report_findings
+from ctl.core.commands.common import Verb, addresses_argument, json_option, run
+from ctl.core.execute.read.inspection import inspection_of
 from ctl.doctor.commands import sample_option
 from ctl.doctor.execute import examination_of
 from ctl.doctor.plan.facts import Examination
-from ctl.execute.read.inspection import inspection_of
+from ctl.health.commands.findings import fail_on_option, report_findings
 from ctl.memory.render import coverage, sample_document
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.execute.gather import MonitoredPrimary

@@ -7,25 +7,25 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, confirm, json_option, run, yes_option
-from ctl.commands.durations import Duration
-from ctl.commands.successors import replica_comparison
+from ctl.core.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.core.commands.durations import Duration
+from ctl.core.execute.read.gather import require_own_addresses
+from ctl.core.plan.clocks import takeover_risk
+from ctl.core.plan.steps import Note, OnEvent
+from ctl.core.render import json_output
+from ctl.core.render.console import say
+from ctl.core.render.formatting import duration
+from ctl.core.render.progress import progress_with_notes
 from ctl.errors import EXIT_FAILED, CtlError
-from ctl.execute.local.save_state import keeping_edits_in_failover
-from ctl.execute.read.gather import require_own_addresses
-from ctl.execute.roles.successors import SuccessorCheck
-from ctl.plan.capacity import eviction_risk
-from ctl.plan.clocks import takeover_risk
-from ctl.plan.failover import lacking
-from ctl.plan.steps import Note, OnEvent
-from ctl.render import json_output
-from ctl.render.console import say
-from ctl.render.formatting import duration
-from ctl.render.progress import progress_with_notes
+from ctl.local.execute.save_state import keeping_edits_in_failover
+from ctl.roles.commands.successors import replica_comparison
+from ctl.roles.execute.successors import SuccessorCheck
+from ctl.roles.plan.failover import lacking
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.failover import Promotion, best_leader, fail_over, hands_over
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of, flags_of
+from ctl.slots.plan.capacity import eviction_risk
 from ctl.snapshot import Member
 
 PROMOTABLE_SILENCE_MS = 5000

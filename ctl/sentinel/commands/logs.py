@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import Verb, json_option
-from ctl.commands.logs import follow_option, lines_option, show_logs
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import Verb, json_option
+from ctl.local.commands.logs import follow_option, lines_option, show_logs
 from ctl.sentinel.commands.common import directory_option, local_sentinels
 
 

@@ -7,20 +7,20 @@ from typing import Any
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import Verb, confirm, json_option, run, yes_option
-from ctl.commands.durations import Duration
+from ctl.changes.plan.change import Leave
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import Verb, confirm, json_option, run, yes_option
+from ctl.core.commands.durations import Duration
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import require_own_addresses
+from ctl.core.plan.steps import Note, OnEvent
+from ctl.core.render.console import say
+from ctl.core.render.progress import progress_with_notes
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.local.cluster import kept_files, load
-from ctl.execute.local.kept_files import keep_removed
-from ctl.execute.read.gather import require_own_addresses
-from ctl.execute.roles.durable import required_replicas
-from ctl.plan.change import Leave
-from ctl.plan.durable import write_risks
-from ctl.plan.steps import Note, OnEvent
-from ctl.render.console import say
-from ctl.render.progress import progress_with_notes
+from ctl.local.execute.cluster import kept_files, load
+from ctl.local.execute.kept_files import keep_removed
+from ctl.roles.execute.durable import required_replicas
+from ctl.roles.plan.durable import write_risks
 from ctl.sentinel.commands.common import SentinelTarget, sentinel_target, watch_options
 from ctl.sentinel.commands.status import look
 from ctl.sentinel.execute.membership import STOP_IT, end_local, forget

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb
-from ctl.commands.resume import no_rewrite_option, resume_change
+from ctl.changes.commands.resume import no_rewrite_option, resume_change
+from ctl.core.commands.common import Verb
 from ctl.sentinel.commands.change import SentinelChangeOptions, watched_run_options
 
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb
-from ctl.commands.rollback import undo
+from ctl.changes.commands.rollback import undo
+from ctl.core.commands.common import Verb
 from ctl.sentinel.commands.change import SentinelChangeOptions, watched_run_options
 
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb
-from ctl.commands.rotate_certificates import certificate_options, rotate
+from ctl.access.commands.rotate_certificates import certificate_options, rotate
+from ctl.core.commands.common import Verb
 from ctl.sentinel.commands.change import SentinelChangeOptions, watched_change_options
 
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb
-from ctl.commands.rotate_password import rotate, rotation_options
-from ctl.plan.passwords import NODES, SENTINELS
+from ctl.access.commands.rotate_password import rotate, rotation_options
+from ctl.access.plan.passwords import NODES, SENTINELS
+from ctl.core.commands.common import Verb
 from ctl.sentinel.commands.change import SentinelChangeOptions, watched_change_options
 
 ONLY = {"servers": NODES, "sentinels": SENTINELS}

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import Verb, json_option, require_created, run
-from ctl.commands.durations import Duration
-from ctl.execute.local.start import stopped_among
-from ctl.render.progress import progress_with_notes
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import Verb, json_option, require_created, run
+from ctl.core.commands.durations import Duration
+from ctl.core.render.progress import progress_with_notes
+from ctl.local.execute.start import stopped_among
 from ctl.sentinel.commands.common import directory_option, local_sentinels
 from ctl.sentinel.execute.local import start_watched
 from ctl.sentinel.render import show

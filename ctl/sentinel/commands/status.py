@@ -6,11 +6,11 @@ from typing import Any
 
 import click
 
-from ctl.commands.common import Verb, addresses_argument, json_option, run
-from ctl.commands.unfinished import unfinished_findings
-from ctl.render import json_output
-from ctl.render.cluster import print_findings
-from ctl.render.console import stdout
+from ctl.changes.commands.unfinished import unfinished_findings
+from ctl.core.commands.common import Verb, addresses_argument, json_option, run
+from ctl.core.render import json_output
+from ctl.core.render.cluster import print_findings
+from ctl.core.render.console import stdout
 from ctl.sentinel.commands.common import sentinel_target, watch_options
 from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.render import show

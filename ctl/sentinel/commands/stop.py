@@ -6,11 +6,11 @@ from pathlib import Path
 
 import click
 
-from ctl.commands.addresses import node_name
-from ctl.commands.common import Verb, json_option
-from ctl.commands.durations import Duration
-from ctl.commands.stop import stop_nodes
-from ctl.execute.local.cluster import STOP_TIMEOUT_S
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import Verb, json_option
+from ctl.core.commands.durations import Duration
+from ctl.local.commands.stop import stop_nodes
+from ctl.local.execute.cluster import STOP_TIMEOUT_S
 from ctl.sentinel.commands.common import directory_option, local_sentinels
 
 

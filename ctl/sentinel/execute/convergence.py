@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import trio
 
+from ctl.core.plan.steps import OnEvent, Waiting
 from ctl.errors import CtlError, UnreachableError
-from ctl.plan.steps import OnEvent, Waiting
 from ctl.sentinel.execute.gather import SentinelConnections
 from ctl.sentinel.plan.convergence import unmet_condition
 from ctl.sentinel.snapshot import SentinelSnapshot

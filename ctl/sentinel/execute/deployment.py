@@ -9,12 +9,12 @@ from pathlib import Path
 
 import trio
 
+from ctl.access.plan.passwords import NODES, SENTINELS, hash_of
+from ctl.changes.execute.journal.deployment import Deployment
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.journal.deployment import Deployment
-from ctl.execute.read.gather import refused
 from ctl.inspection import text_of
-from ctl.plan.passwords import NODES, SENTINELS, hash_of
 from ctl.sentinel.execute.gather import PROGRAM, SentinelConnections, ask_sentinel
 from ctl.sentinel.snapshot import DeploymentSnapshot, flags_of
 from ctl.snapshot import Address, ClusterSnapshot

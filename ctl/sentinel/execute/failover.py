@@ -6,11 +6,11 @@ from dataclasses import dataclass
 
 import trio
 
+from ctl.core.execute.connect.fleet import primary_exception
+from ctl.core.execute.read.gather import refused
+from ctl.core.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import primary_exception
-from ctl.execute.read.gather import refused
-from ctl.execute.roles.failover import PROBE_START_S, FailoverReport, WriteProbe
-from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
+from ctl.roles.execute.failover import PROBE_START_S, FailoverReport, WriteProbe
 from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
 from ctl.sentinel.execute.gather import SentinelConnections, info_of
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView

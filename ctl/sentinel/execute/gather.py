@@ -8,10 +8,10 @@ from functools import partial
 from types import TracebackType
 from typing import Self
 
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.steady_time import steady_ms
+from ctl.core.execute.read.gather import hint_for, nobody_answers
 from ctl.errors import CtlError, UnreachableError, UsageError
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.connect.steady_time import steady_ms
-from ctl.execute.read.gather import hint_for, nobody_answers
 from ctl.pin import Answer
 from ctl.sentinel.snapshot import (
     DownServers,

@@ -9,26 +9,26 @@ from pathlib import Path
 
 import trio
 
+from ctl.access.execute.missed_rotation import require_rotated
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.errors import CtlError, UsageError
-from ctl.execute.access.missed_rotation import require_rotated
-from ctl.execute.changes.create import (
+from ctl.local.execute import cluster as local
+from ctl.local.execute import ports
+from ctl.local.execute.cluster import LocalCluster, LocalNode
+from ctl.local.execute.includes import copy_included_edits
+from ctl.local.execute.kept_files import protect_replicas
+from ctl.local.execute.node_conf import Directive, MonitorConfig, render_sentinel, render_server
+from ctl.local.execute.open_access import require_password
+from ctl.local.execute.reservations import reserved_directory, reserved_ports
+from ctl.local.execute.versions import record_versions
+from ctl.membership.execute.create import (
     choose_ports,
     credentials_of,
     ip_of,
     or_give_up,
     require_unused_directory,
 )
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.local import cluster as local
-from ctl.execute.local import ports
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.includes import copy_included_edits
-from ctl.execute.local.kept_files import protect_replicas
-from ctl.execute.local.node_conf import Directive, MonitorConfig, render_sentinel, render_server
-from ctl.execute.local.open_access import require_password
-from ctl.execute.local.reservations import reserved_directory, reserved_ports
-from ctl.execute.local.versions import record_versions
-from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
 from ctl.sentinel.execute.gather import PROGRAM, MonitoredPrimary
 from ctl.sentinel.execute.strangers import require_unwatched
@@ -66,7 +66,7 @@ async def create_watched(
     spec: SentinelSpec, on_event: OnEvent, *, timeout_s: float, owns_ports: bool = False
 ) -> tuple[LocalCluster, SentinelSnapshot]:
     """Starts servers and sentinels. Raises CtlError. If it stops half-way, it cleans up as described in
-    `ctl.execute.changes.create`. If the caller `owns_ports`, no other deployment can know them.
+    `ctl.membership.execute.create`. If the caller `owns_ports`, no other deployment can know them.
     """
     host = await ip_of(spec.host)
     with reserved_directory(spec.directory):

@@ -6,22 +6,22 @@ from collections.abc import Iterable
 
 import trio
 
+from ctl.access.plan.copy_users import Settings, other_settings
+from ctl.access.plan.users import shared
+from ctl.changes.execute.only_copy import own_libraries
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.read.gather import refused
+from ctl.core.execute.read.settings import CONFIG, settings_of
+from ctl.core.execute.read.users import give_users, save, shared_users, users_of
+from ctl.core.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
 from ctl.errors import CtlError, UnreachableError, UsageError
-from ctl.execute.changes.only_copy import own_libraries
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.membership import common_directives, copy_users, end_node, next_port, pattern
-from ctl.execute.local.node_conf import MonitorConfig, quoted, render_sentinel, render_server
-from ctl.execute.local.node_files import read_directives
-from ctl.execute.local.save_state import save_state
-from ctl.execute.read.gather import refused
-from ctl.execute.read.settings import CONFIG, settings_of
-from ctl.execute.read.users import give_users, save, shared_users, users_of
 from ctl.inspection import parse_config
-from ctl.plan.copy_users import Settings, other_settings
-from ctl.plan.steps import Note, OnEvent, StageDone, StageStarted, Waiting
-from ctl.plan.users import shared
+from ctl.local.execute import cluster as local
+from ctl.local.execute.cluster import LocalCluster, LocalNode
+from ctl.local.execute.membership import common_directives, copy_users, end_node, next_port, pattern
+from ctl.local.execute.node_conf import MonitorConfig, quoted, render_sentinel, render_server
+from ctl.local.execute.node_files import read_directives
+from ctl.local.execute.save_state import save_state
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.deployment import save_sentinel
 from ctl.sentinel.execute.gather import NOT_ONE, SentinelConnections, ask_sentinel, reason_of

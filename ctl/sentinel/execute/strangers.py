@@ -13,9 +13,9 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.call import call_each, read_info
+from ctl.core.execute.connect.fleet import Fleet, concurrently
 from ctl.errors import CtlError
-from ctl.execute.connect.call import call_each, read_info
-from ctl.execute.connect.fleet import Fleet, concurrently
 from ctl.inspection import parse_config
 from ctl.sentinel.execute.gather import ask_sentinel
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of, peer_address

@@ -1,8 +1,8 @@
 """What is wrong with a primary, its replicas and their sentinels; and whether the servers are fit for
 production.
 
-Severities and findings are those of `ctl.plan.check`. Replication and the individual servers are checked by
-the functions for clusters, and the commands that those suggest are reworded for standalone servers.
+Severities and findings are those of `ctl.health.plan.check`. Replication and the individual servers are
+checked by the functions for clusters, whose suggested commands are reworded for standalone servers.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import TypeAlias
 
 from ctl.doctor.plan.checklist import CHECKLIST, SET_PASSWORD, full_coverage
 from ctl.doctor.plan.facts import Examination
+from ctl.health.plan.findings import clocks, disks, logins, replication, streams
+from ctl.health.plan.findings.finding import SEVERITIES, Finding, count
 from ctl.inspection import Inspection
-from ctl.plan.findings import clocks, disks, logins, replication, streams
-from ctl.plan.findings.finding import SEVERITIES, Finding, count
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of
 
 SentinelCheck: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]

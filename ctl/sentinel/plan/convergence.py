@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ctl.plan.steps import first_unmet
+from ctl.core.plan.steps import first_unmet
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView, address_of, flags_of
 from ctl.text import count
 

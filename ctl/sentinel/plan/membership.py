@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from ctl.changes.plan.only_copy import require_not_ahead
+from ctl.core.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.node_names import Identity, matching
-from ctl.plan.only_copy import require_not_ahead
-from ctl.plan.steps import ArgumentError, NoAnswerError, PlanError
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of
 from ctl.snapshot import Address, Member, parse_info
 from ctl.text import count

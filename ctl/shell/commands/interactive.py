@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import trio
 
-from ctl.render.console import say
+from ctl.core.render.console import say
 from ctl.shell.commands.interpreter import EXITS, LOCAL, Interpreter, notify
 from ctl.shell.execute import history
 from ctl.shell.execute.router import Request, Router

@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 import click
 import trio
 
-from ctl.commands.addresses import node_name
+from ctl.core.commands.addresses import node_name
+from ctl.core.execute.keys.scan import Scan
+from ctl.core.execute.read.gather import HINTS
+from ctl.core.render.console import say
 from ctl.errors import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, CtlError
-from ctl.execute.keys.scan import Scan
-from ctl.execute.read.gather import HINTS
-from ctl.render.console import say
 from ctl.shell.execute.connections import NoAnswerError, Value
 from ctl.shell.execute.router import Request, Router
 from ctl.shell.execute.session import Session

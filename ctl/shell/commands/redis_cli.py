@@ -7,7 +7,7 @@ from collections.abc import Container, Sequence
 
 import click
 
-from ctl.commands.addresses import LOOPBACK
+from ctl.core.commands.addresses import LOOPBACK
 from ctl.snapshot import Address
 from ctl.urls import DEFAULT_PORT, resembles_url
 

@@ -11,12 +11,12 @@ from typing import Any
 
 import click
 
-from ctl.commands.addresses import URLS_SELECT_DATABASE, database_in_urls, node_name
-from ctl.commands.common import json_option, run, seeds_of, target, target_options, yes_option
-from ctl.commands.durations import Duration
-from ctl.commands.passthrough import PassthroughVerb
+from ctl.core.commands.addresses import URLS_SELECT_DATABASE, database_in_urls, node_name
+from ctl.core.commands.common import json_option, run, seeds_of, target, target_options, yes_option
+from ctl.core.commands.durations import Duration
+from ctl.core.commands.passthrough import PassthroughVerb
 from ctl.errors import EXIT_OK, CtlError, UsageError
-from ctl.execute.local.cluster import load
+from ctl.local.execute.cluster import load
 from ctl.sentinel.commands.common import (
     as_sentinel_options,
     own_options,

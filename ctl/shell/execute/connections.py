@@ -14,9 +14,9 @@ from typing import Any, TypeAlias
 import hiredis
 import trio
 
-from ctl.execute.connect.fleet import DEFAULT_TIMEOUT_S, Credentials, Fleet
-from ctl.execute.connect.identity import Arguments, IdentityCheck, IdentityError
-from ctl.execute.read.gather import behind_proxy
+from ctl.core.execute.connect.fleet import DEFAULT_TIMEOUT_S, Credentials, Fleet
+from ctl.core.execute.connect.identity import Arguments, IdentityCheck, IdentityError
+from ctl.core.execute.read.gather import behind_proxy
 from ctl.pin import Answer, Pin, server_ids
 from ctl.shell.plan.attributes import AttributeFilter
 from ctl.shell.plan.table import Argv

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from ctl.execute.connect.fleet import concurrently
+from ctl.core.execute.connect.fleet import concurrently
 from ctl.shell.execute.connections import Value, not_run, unconfirmed
 from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.policies import CHOOSE_NODE, DATABASE_WIDE, RECONFIGURING, SPLIT, WAITS, ByNode, Policy

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
-from ctl.execute.journal.journal import state_directory
+from ctl.changes.execute.journal.journal import state_directory
 
 VARIABLE = "SHOAL_HISTORY"
 LINES_MAX = 1000

@@ -15,7 +15,7 @@ from operator import or_
 from typing import NamedTuple
 from zlib import crc32
 
-from ctl.execute.connect.fleet import concurrently
+from ctl.core.execute.connect.fleet import concurrently
 from ctl.shell.execute.connections import Value
 from ctl.shell.execute.fanout import ask_all, call_node, is_unconcerned, reachable_primaries
 from ctl.shell.execute.router import Request, Retries, Router

@@ -6,8 +6,8 @@ import math
 
 import trio
 
-from ctl.execute.connect.identity import IdentityError
-from ctl.plan.proxy import PORT, TLS_PORT, TRANSACTIONS, has_transactions, proxy_addresses
+from ctl.core.execute.connect.identity import IdentityError
+from ctl.core.plan.proxy import PORT, TLS_PORT, TRANSACTIONS, has_transactions, proxy_addresses
 from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, Value, not_run
 from ctl.shell.execute.topology import Topology
 from ctl.snapshot import Address, ClusterSnapshot

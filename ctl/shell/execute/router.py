@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import trio
 
-from ctl.execute.connect.fleet import concurrently
-from ctl.execute.connect.redirects import Redirect, RetryPolicy, parse_redirect, route, send
+from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.execute.connect.redirects import Redirect, RetryPolicy, parse_redirect, route, send
 from ctl.pin import Pin
 from ctl.shell.execute.connections import (
     CONFINE,

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 
+from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, UnreachableError, UsageError
-from ctl.execute.read.gather import refused
-from ctl.plan.failover import find_one
+from ctl.roles.plan.failover import find_one
 from ctl.shell.execute.connections import CONFINE, SETTINGS, Value, settings_in
 from ctl.shell.execute.fanout import broadcast, key_by_key
 from ctl.shell.execute.keyspace import on_all_keys

@@ -14,7 +14,7 @@ from functools import partial
 
 import trio
 
-from ctl.execute.connect.fleet import concurrently
+from ctl.core.execute.connect.fleet import concurrently
 from ctl.shell.execute.connections import Value
 from ctl.shell.execute.fanout import reachable_primaries
 from ctl.shell.execute.router import Request, Retries, Router

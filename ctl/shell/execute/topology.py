@@ -12,10 +12,10 @@ from contextlib import suppress
 
 import trio
 
+from ctl.core.execute.connect.fleet import Credentials
+from ctl.core.execute.connect.identity import IdentityError
+from ctl.core.execute.read.gather import NOT_JOINED, behind_proxy, hint_for, nobody_answers, reply_text
 from ctl.errors import UnreachableError
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.connect.identity import IdentityError
-from ctl.execute.read.gather import NOT_JOINED, behind_proxy, hint_for, nobody_answers, reply_text
 from ctl.pin import Answer, Pin
 from ctl.sentinel.execute.gather import MonitoredPrimary, ask_sentinel
 from ctl.sentinel.snapshot import primary_address, server_addresses

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from ctl.execute.connect.redirects import REDIRECTS, REDIRECTS_MAX, Redirect
+from ctl.core.execute.connect.redirects import REDIRECTS, REDIRECTS_MAX, Redirect
 from ctl.shell.execute.connections import SETTINGS, Connection, Value, not_run, unconfirmed
 from ctl.shell.execute.proxy import NoProxyError
 from ctl.shell.execute.router import Request, Retries, Router

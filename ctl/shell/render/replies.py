@@ -6,8 +6,8 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from ctl.render import replies
-from ctl.render.replies import Shown
+from ctl.core.render import replies
+from ctl.core.render.replies import Shown
 from ctl.shell.plan.policies import ByNode
 from ctl.text import json_text, shown
 from node.base.quoting import quote

@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 from time import monotonic
 
+from ctl.core.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.drill.plan.timeline import milestones
 from ctl.errors import CtlError
-from ctl.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.simulate.execute.cluster import SimulatedCluster
 from ctl.simulate.execute.records import RecordedCluster
 from ctl.simulate.plan.report import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
-from ctl.plan.steps import ArgumentError
+from ctl.core.plan.steps import ArgumentError
 from gossip.settings import Settings
 
 NODE_TIMEOUT = "cluster-node-timeout"

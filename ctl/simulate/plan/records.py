@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from ctl.plan.durable import CONFIRMED, POLICY
-from ctl.plan.records import support_records
+from ctl.roles.plan.durable import CONFIRMED, POLICY
+from ctl.roles.plan.records import support_records
 from ctl.snapshot import ClusterSnapshot, Member
 from gossip.settings import Settings
 

@@ -12,12 +12,12 @@ from functools import cached_property
 from random import Random
 from typing import Literal
 
+from ctl.core.plan.steps import ArgumentError, PlanError
+from ctl.health.plan.findings.finding import names
 from ctl.inspection import Inspection
+from ctl.membership.plan.placement import Location
 from ctl.node_names import split_names
-from ctl.plan.failover import find_one
-from ctl.plan.findings.finding import names
-from ctl.plan.placement import Location
-from ctl.plan.steps import ArgumentError, PlanError
+from ctl.roles.plan.failover import find_one
 from ctl.simulate.plan.directives import settings_of
 from ctl.simulate.plan.records import ReportedRecord, implied_directives, may_keep_records, reported_records
 from ctl.snapshot import Member

@@ -11,14 +11,14 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from string import ascii_lowercase
 
+from ctl.core.plan.steps import ArgumentError
 from ctl.inspection import Inspection, NodeFacts
-from ctl.plan.allocate import even_ranges
-from ctl.plan.create import primary_count
-from ctl.plan.durable import POLICY, durable_directives
-from ctl.plan.placement import Location, lay_out
-from ctl.plan.steps import ArgumentError
-from ctl.plan.voters import WITNESS_ZONE, check_write_alone, needs_voters, too_few_nodes, wanted_voters
+from ctl.membership.plan.create import primary_count
+from ctl.membership.plan.placement import Location, lay_out
+from ctl.roles.plan.durable import POLICY, durable_directives
+from ctl.roles.plan.voters import WITNESS_ZONE, check_write_alone, needs_voters, too_few_nodes, wanted_voters
 from ctl.simulate.plan.directives import settings_of
+from ctl.slots.plan.allocate import even_ranges
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
 from gossip.slots import SlotSet

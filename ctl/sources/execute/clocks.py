@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.steady_time import steady_ms, steady_us
+from ctl.core.execute.keys.rdb import KEY_TIME_MAX_MS, kind_in, of_kind, revised
+from ctl.core.plan.optional_types import EXPIRING_FIELDS
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.connect.steady_time import steady_ms, steady_us
-from ctl.execute.keys.rdb import KEY_TIME_MAX_MS, kind_in, of_kind, revised
-from ctl.plan.optional_types import EXPIRING_FIELDS
 from ctl.snapshot import Address, parse_info
 from ctl.sources.plan.origin import DataSource
 from ctl.text import span

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from ctl.backup.plan.backup import TYPE_DEFAULTS
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.errors import CtlError
-from ctl.execute.connect.call import call_each
-from ctl.execute.connect.fleet import Credentials, Fleet
 from ctl.snapshot import Address
 
 

@@ -28,14 +28,14 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, TransferProgress
 from ctl.backup.plan.selection import KeySelection
 from ctl.backup.plan.stream import IGNORED, SLOT_DELETING, Argv, check_commands, database, databases
+from ctl.changes.execute.journal.context import primary_addresses
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.steady_time import steady_ms
+from ctl.core.execute.keys.rdb import READ_BYTES, Cutter, Item, entries_in, kinds_in, of_kind
+from ctl.core.execute.read.gather import gather
+from ctl.core.plan.optional_types import TypeCount
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.connect.steady_time import steady_ms
-from ctl.execute.journal.context import primary_addresses
-from ctl.execute.keys.rdb import READ_BYTES, Cutter, Item, entries_in, kinds_in, of_kind
-from ctl.execute.read.gather import gather
-from ctl.plan.findings.finding import count
-from ctl.plan.optional_types import TypeCount
+from ctl.health.plan.findings.finding import count
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.defaults import defaults_of

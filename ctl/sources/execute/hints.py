@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
+from ctl.core.execute.connect.fleet import Credentials
+from ctl.core.execute.connect.tls import Side, TlsOptions, tls_hint
+from ctl.core.execute.read.gather import NO_PASSWORD
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.connect.tls import Side, TlsOptions, tls_hint
-from ctl.execute.read.gather import NO_PASSWORD
 from ctl.snapshot import Address
 
 SOURCE = Side("source", "--source-")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 
 from ctl.backup.execute.fence import Fence, fenced
-from ctl.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.snapshot import ClusterSnapshot
 
 FENCE_S = 5.0

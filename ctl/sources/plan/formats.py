@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Literal
 
 from ctl.backup.plan.stream import Argv, title_of
-from ctl.plan.steps import PlanError
+from ctl.core.plan.steps import PlanError
 
 FileFormat = Literal["aof", "pipe"]
 

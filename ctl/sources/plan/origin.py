@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from ctl.plan.optional_types import TypeCount
+from ctl.core.plan.optional_types import TypeCount
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, keys_by_database
 from ctl.sources.plan.formats import FileFormat
 from gossip.slots import slot_in

@@ -27,10 +27,10 @@ from ctl.backup.execute.filters import matching, without_ctl_keys
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
+from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.execute.keys.batches import in_database
+from ctl.core.plan.evictions import Evictions
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import concurrently
-from ctl.execute.keys.batches import in_database
-from ctl.plan.evictions import Evictions
 from ctl.snapshot import Address, keys_by_database
 from ctl.sources.execute.clocks import AGREEING_MS, shifted_payload, shifted_time
 from ctl.verify.execute.content import content_of

@@ -22,11 +22,11 @@ from ctl.backup.execute.restore.trial import start_temporary_node, temporary_hom
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import MANIFEST, ShardFile, TransferProgress
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.keys.losses import noting_losses
+from ctl.core.execute.keys.rdb import Cutter, entries_in
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.keys.losses import noting_losses
-from ctl.execute.keys.rdb import Cutter, entries_in
-from ctl.execute.local.cluster import LocalCluster
+from ctl.local.execute.cluster import LocalCluster
 from ctl.sources.execute.clocks import read_clocks
 from ctl.sources.execute.files import ReplayOptions, files_of, inspect_files
 from ctl.text import name_of

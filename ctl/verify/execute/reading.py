@@ -10,10 +10,9 @@ from typing import Any, NamedTuple
 
 import trio
 
-from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Command
-from ctl.execute.keys.batches import FULL_USAGE, each_key, in_database, replies_of, split_by_size
-from ctl.execute.read.definitions import (
+from ctl.core.execute.connect.fleet import Command
+from ctl.core.execute.keys.batches import FULL_USAGE, each_key, in_database, replies_of, split_by_size
+from ctl.core.execute.read.definitions import (
     index_options,
     index_outline,
     means_none,
@@ -21,6 +20,7 @@ from ctl.execute.read.definitions import (
     phonetic_fields,
     synonyms_in,
 )
+from ctl.errors import CtlError
 from ctl.snapshot import Address
 from ctl.text import name_of
 from ctl.verify.execute.content import MODULE_HEAD_BYTES, digest

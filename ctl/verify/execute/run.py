@@ -11,12 +11,12 @@ import trio
 
 from ctl.backup.plan.backup import TransferProgress, changed, opened
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.keys.losses import noting_losses
+from ctl.core.execute.read.gather import gather, some_are_silent
+from ctl.core.plan.evictions import is_evicting
+from ctl.core.plan.loss_signs import is_stale
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.keys.losses import noting_losses
-from ctl.execute.read.gather import gather, some_are_silent
-from ctl.plan.evictions import is_evicting
-from ctl.plan.loss_signs import is_stale
 from ctl.snapshot import Address
 from ctl.sources.execute.clocks import AGREEING_MS, read_clocks
 from ctl.sources.execute.hints import at_source

@@ -12,15 +12,15 @@ import trio
 
 from ctl.backup.execute.filters import served
 from ctl.backup.plan.backup import OwnedKeyFilter
+from ctl.core.execute.connect.fleet import Command, Fleet, concurrently
+from ctl.core.execute.connect.steady_time import steady_ms
+from ctl.core.execute.connect.tls import UNVERIFIED
+from ctl.core.execute.keys.batches import KeyCommands
+from ctl.core.execute.keys.routes import RETRIED, SlotRouter
+from ctl.core.execute.keys.scan import BatchScan, Cursor
+from ctl.core.execute.read.gather import ask, gather, hint_for, past_proxy, refused, some_are_silent
+from ctl.core.plan.evictions import evicts_for_replies
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import Command, Fleet, concurrently
-from ctl.execute.connect.steady_time import steady_ms
-from ctl.execute.connect.tls import UNVERIFIED
-from ctl.execute.keys.batches import KeyCommands
-from ctl.execute.keys.routes import RETRIED, SlotRouter
-from ctl.execute.keys.scan import BatchScan, Cursor
-from ctl.execute.read.gather import ask, gather, hint_for, past_proxy, refused, some_are_silent
-from ctl.plan.evictions import evicts_for_replies
 from ctl.snapshot import Address, ClusterSnapshot, parse_info, server_name
 from ctl.sources.execute.clocks import AGREEING_MS
 from ctl.sources.execute.hints import require_data_server

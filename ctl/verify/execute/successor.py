@@ -1,13 +1,13 @@
-"""Compares one replica with its primary before it takes over: see `ctl.execute.roles.successors`."""
+"""Compares one replica with its primary before it takes over: see `ctl.roles.execute.successors`."""
 
 from __future__ import annotations
 
 from ctl.backup.execute.filters import served
 from ctl.backup.plan.backup import OwnedKeyFilter, TransferProgress
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.plan.steps import Waiting
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.roles.successors import HOW_TO_SKIP, ReplicaVerdict, SuccessorCheck
-from ctl.plan.steps import Waiting
+from ctl.roles.execute.successors import HOW_TO_SKIP, ReplicaVerdict, SuccessorCheck
 from ctl.snapshot import Member, keys_by_database
 from ctl.text import count
 from ctl.verify.execute.comparison import ROUNDS, Comparison

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
+from ctl.health.plan.findings.finding import Finding, count, role
 from ctl.inspection import SlotMigration
-from ctl.plan.findings.finding import Finding, count, role
 from ctl.snapshot import ClusterSnapshot, Member, owners, poll_period_s
 from ctl.text import shortened
 from gossip.slots import SlotSet

@@ -6,22 +6,22 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import gather_only, some_are_silent
+from ctl.core.plan.proxy import proxy_directives
 from ctl.errors import CtlError
-from ctl.execute.changes.create import choose_ports
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.limits import read_limits
-from ctl.execute.local.membership import end_node
-from ctl.execute.local.node_conf import render, shifted
-from ctl.execute.local.ports import CLUSTER, is_free
-from ctl.execute.local.proxy_port import leave_shared_port, wait_listening
-from ctl.execute.local.versions import servers_of
-from ctl.execute.read.gather import gather_only, some_are_silent
-from ctl.execute.roles.failover import run_failover
-from ctl.plan.failover import plan_failover
-from ctl.plan.footprint import require_room
-from ctl.plan.proxy import proxy_directives
+from ctl.local.execute import cluster as local
+from ctl.local.execute.cluster import LocalCluster, LocalNode
+from ctl.local.execute.limits import read_limits
+from ctl.local.execute.membership import end_node
+from ctl.local.execute.node_conf import render, shifted
+from ctl.local.execute.ports import CLUSTER, is_free
+from ctl.local.execute.proxy_port import leave_shared_port, wait_listening
+from ctl.local.execute.versions import servers_of
+from ctl.local.plan.footprint import require_room
+from ctl.membership.execute.create import choose_ports
+from ctl.roles.execute.failover import run_failover
+from ctl.roles.plan.failover import plan_failover
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from node.base.faults import FOR_MS_MAX
@@ -197,9 +197,9 @@ class ClusterRig(Rig):
 
     async def reshard(self, slots: Sequence[int], port: int) -> None:
         # Imported late: a start does not need them.
-        from ctl.execute.changes.change import ChangeTarget, run_change
-        from ctl.plan.change import Change, Roster
-        from ctl.plan.reshard import plan_reshard
+        from ctl.changes.execute.change import ChangeTarget, run_change
+        from ctl.changes.plan.change import Change, Roster
+        from ctl.slots.plan.reshard import plan_reshard
 
         if not all(0 <= slot < SLOT_COUNT for slot in slots):
             raise CtlError(f"slots are numbered from 0 to {SLOT_COUNT - 1}")

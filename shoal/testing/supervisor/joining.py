@@ -7,14 +7,14 @@ from dataclasses import replace
 
 import trio
 
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import gather_only, some_are_silent
+from ctl.core.execute.runner import run
+from ctl.core.plan.steps import Plan, Send, Stage
 from ctl.errors import CtlError
-from ctl.execute.changes import create
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.journal.runner import run
-from ctl.execute.read.gather import gather_only, some_are_silent
-from ctl.plan.convergence import unmet_condition
-from ctl.plan.create import in_cluster, meet_command, plan_layout, with_voters
-from ctl.plan.steps import Plan, Send, Stage
+from ctl.membership.execute import create
+from ctl.membership.plan.convergence import unmet_condition
+from ctl.membership.plan.create import in_cluster, meet_command, plan_layout, with_voters
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from shoal.testing.setups import TIMEOUT_S
 from shoal.testing.supervisor.rig import ignore
@@ -70,7 +70,7 @@ async def join(fleet: Fleet, intact: Sequence[Address], node: Address, primary: 
                 break
     if primary:
         await fleet.call(node, "CLUSTER", "REPLICATE", contact.myself.node_id)
-    await _meet(fleet, new, members)  # spreads slots and roles at once: see ctl.plan.create
+    await _meet(fleet, new, members)  # spreads slots and roles at once: see ctl.membership.plan.create
     await wait(fleet, lambda: everyone, lambda now: _stranger(now) or unsettled(now))
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from ctl.execute.local.processes import Process
+from ctl.local.execute.processes import Process
 from node.base.platform import birth_of
 from shoal.testing.forks import Fork
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from contextlib import ExitStack
 
-from ctl.execute.local.ports import reserved
+from ctl.local.execute.ports import reserved
 from shoal.testing.setups import HOST
 
 FIRST = 20_100  # the nodes of `backup --test-restore` take ports from 20,000

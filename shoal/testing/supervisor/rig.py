@@ -22,15 +22,15 @@ from urllib.parse import quote
 import psutil
 import trio
 
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.tls import TlsOptions
 from ctl.errors import CtlError
-from ctl.execute.changes.create import credentials_of
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.connect.tls import TlsOptions
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.node_conf import Directive, parse_options
-from ctl.execute.local.processes import Process, send_signal
-from ctl.execute.restarts.restart import start_again
+from ctl.local.execute import cluster as local
+from ctl.local.execute.cluster import LocalCluster, LocalNode
+from ctl.local.execute.node_conf import Directive, parse_options
+from ctl.local.execute.processes import Process, send_signal
+from ctl.membership.execute.create import credentials_of
+from ctl.restarts.execute.restart import start_again
 from ctl.snapshot import Address
 from node.resp.client import LinkError, Reply, ReplyError
 from shoal.testing.link import Error

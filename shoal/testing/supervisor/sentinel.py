@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.local.prefork import OWN_SERVER
+from ctl.local.execute.prefork import OWN_SERVER
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.failover import fail_over
 from ctl.sentinel.execute.gather import SentinelConnections, ask_sentinel

@@ -16,9 +16,9 @@ from typing import NoReturn
 
 import trio
 
+from ctl.core.execute.connect.fleet import allow_connections, primary_exception
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import allow_connections, primary_exception
-from ctl.execute.local import cluster as local
+from ctl.local.execute import cluster as local
 from node.resp.client import LinkError, ReplyError
 from shoal.testing.link import Error
 from shoal.testing.supervisor.cluster import ClusterRig

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from ctl.execute.changes.create import choose_ports
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.local import cluster as local
-from ctl.execute.local import ports
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.node_conf import render_server
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.local.execute import cluster as local
+from ctl.local.execute import ports
+from ctl.local.execute.cluster import LocalCluster, LocalNode
+from ctl.local.execute.node_conf import render_server
+from ctl.membership.execute.create import choose_ports
 from shoal.testing.setups import HOST
 from shoal.testing.supervisor.rig import Rig, ignore
 

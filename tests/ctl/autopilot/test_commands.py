@@ -15,9 +15,9 @@ from typing import Any
 import pytest
 from redis import Redis, RedisError
 
-from ctl.execute.local import cluster as local
-from ctl.execute.local import ports
-from ctl.execute.local.node_files import remove_tree
+from ctl.local.execute import cluster as local
+from ctl.local.execute import ports
+from ctl.local.execute.node_files import remove_tree
 from programs import program
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until

@@ -18,7 +18,7 @@ from redis import Connection, Redis
 from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 
-from ctl.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.importing.execute.cutover import REFUSING, SourceWrites
 from ctl.snapshot import parse_info
 from shoal.testing import Cluster, Node

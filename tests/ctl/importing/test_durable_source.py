@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from redis import RedisError
 
-from ctl.execute.local import cluster as local
+from ctl.local.execute import cluster as local
 from shoal.testing import Cluster
 from small_clusters import Create, send
 from waiting import wait_until

@@ -14,8 +14,8 @@ import trio
 
 from ctl.backup.execute.restore import trial
 from ctl.backup.execute.restore.load import KeyLoader
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.journal.lock import KEY as LOCK_KEY
+from ctl.changes.execute.journal.lock import KEY as LOCK_KEY
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.importing.execute.live import SyncSession
 from ctl.importing.execute.target import LiveLoader
 from ctl.importing.execute.verifier import SyncVerifier

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from ctl.execute.journal.lock import KEY as LOCK_KEY
+from ctl.changes.execute.journal.lock import KEY as LOCK_KEY
 from ctl.importing.execute.live import SyncSession
 from gossip.slots import key_slot
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started

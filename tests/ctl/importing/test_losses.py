@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from ctl.backup.execute.restore.load import KeyLoader
+from ctl.core.plan import loss_signs
 from ctl.importing.execute import live
-from ctl.plan import loss_signs
 from ctl.verify.execute import comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, started
 from programs import program
@@ -155,7 +155,7 @@ def test_a_live_scan_stops_at_a_flush_in_a_full_sync(target: Side) -> None:
 @pytest.fixture
 def small_redis(monkeypatch: pytest.MonkeyPatch) -> Iterator[Side]:
     """It has the key `a`. Whether Redis counts a short flush is a race, so ctl is shown none."""
-    for module in ("execute.keys.losses", "importing.execute.source", "importing.execute.target"):
+    for module in ("core.execute.keys.losses", "importing.execute.source", "importing.execute.target"):
         monkeypatch.setattr(f"ctl.{module}.FLUSHES", loss_signs.FLUSHES - {"flushall"})
     config = {**SYNC_AT_ONCE, "notify-keyspace-events": "EA"}
     with started(testing.Node(config=config, server=program("redis-8/redis-server"))) as side:

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from ctl.execute.connect.large_requests import pipeline_of_any_size
-from ctl.execute.keys.batches import exchange_for
+from ctl.core.execute.connect.large_requests import pipeline_of_any_size
+from ctl.core.execute.keys.batches import exchange_for
 from ctl.importing.execute.live import SyncSession
 from live_imports import SYNC_AT_ONCE, Side, started
 from node.resp.client import LinkError

@@ -7,8 +7,8 @@ from typing import Any
 import trio
 
 from ctl.backup.plan.selection import EVERYTHING
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.read.gather import gather
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.read.gather import gather
 from ctl.importing.execute.target import LiveTarget
 from ctl.snapshot import Address
 from shoal.testing import Cluster

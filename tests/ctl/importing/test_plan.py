@@ -9,9 +9,9 @@ import pytest
 from ctl.backup.plan.restore import DatabaseMap
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import CommandInfo, check_commands, command_table, databases, pop_and_push, split
+from ctl.core.plan.loss_signs import has_reset_statistics, has_skipped_writes
+from ctl.core.plan.steps import PlanError
 from ctl.importing.plan import History, lost_data, plan_import, possible_loss
-from ctl.plan.loss_signs import has_reset_statistics, has_skipped_writes
-from ctl.plan.steps import PlanError
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import DataSource, is_keydb
 

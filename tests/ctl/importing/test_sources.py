@@ -167,7 +167,9 @@ def test_valkey_search_describes_one_shard(target: Side, ctl: Any, monkeypatch: 
 
 
 def test_a_proxy_port_alone_is_not_followed(target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ctl.execute.read.gather.behind_proxy", lambda *_, **__: None)  # as through a tunnel
+    monkeypatch.setattr(
+        "ctl.core.execute.read.gather.behind_proxy", lambda *_, **__: None
+    )  # as through a tunnel
     with testing.Cluster(shards=1, replicas=0, proxy=True, config={"notify-keyspace-events": "EA"}) as source:
         command = (
             "import",
@@ -198,7 +200,7 @@ def test_a_shard_that_a_proxy_port_misses_is_not_empty(
         await read(*args)
 
     monkeypatch.setattr(module, step, after_a_crash)
-    monkeypatch.setattr("ctl.execute.read.gather.behind_proxy", lambda *_, **__: None)
+    monkeypatch.setattr("ctl.core.execute.read.gather.behind_proxy", lambda *_, **__: None)
     with testing.Cluster(shards=2, replicas=0, proxy=True, config={"cluster-node-timeout": 60_000}) as source:
         source.nodes[1].call("SET", "a", 1)
         command = (*verb, f"127.0.0.1:{source.proxy_port}", "--addr", target.address)

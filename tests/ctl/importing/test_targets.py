@@ -12,7 +12,7 @@ from redis import Redis
 from redis.exceptions import NoPermissionError
 
 from ctl.backup.execute.restore.load import KeyLoader
-from ctl.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.fleet import Fleet
 from ctl.importing.execute.target import LiveTarget
 from ctl.verify.execute.comparison import Comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, started

@@ -16,7 +16,7 @@ import trio
 from redis import Connection, Redis
 
 from composed import CHINESE, indexes, rdb
-from ctl.execute.connect.fleet import Credentials
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.snapshot import Address
 from ctl.verify.execute import comparison, reading, side
 from ctl.verify.execute.run import VerifyOptions, comparing

@@ -17,9 +17,9 @@ import pytest
 import trio
 from redis import Redis
 
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import gather
 from ctl.dashboard.execute import details
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.read.gather import gather
 from ctl.memory import execute as memory
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
 from json_documents import document

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import redis
 
+from ctl.core.plan.steps import PlanError
 from ctl.inspection import Inspection
-from ctl.plan.steps import PlanError
 from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.scenario import SimulationOptions, plan_scenario
 from waiting import TIMEOUT_S, wait_until

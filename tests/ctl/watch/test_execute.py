@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import aclosing
 
-from ctl.execute.connect.fleet import Credentials
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.snapshot import Address
 from ctl.watch.execute import Sampler
 from shoal.testing import Cluster

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ctl.execute.local.cluster import load
+from ctl.local.execute.cluster import load
 from shoal.testing import Error, Node
 from shoal.testing.supervisor.ports import reserve
 from waiting import wait_until

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from archiving import now_ms
-from ctl.execute.journal.lock import KEY as LOCK_KEY
+from ctl.changes.execute.journal.lock import KEY as LOCK_KEY
 from random_commands.nodes import Node
 from shoal.testing import Cluster
 

@@ -8,11 +8,11 @@ from typing import Self
 
 import trio
 
+from ctl.changes.execute.journal.autopilot_status import read_status
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.gather import gather_only
 from ctl.drill.plan.redundancy import Shape, missing_redundancy, unsettled
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.journal.autopilot_status import read_status
-from ctl.execute.local.cluster import load
-from ctl.execute.read.gather import gather_only
+from ctl.local.execute.cluster import load
 from shoal.testing.forks import Fork, ctl_server
 from whole_cluster.deployment import Deployment
 

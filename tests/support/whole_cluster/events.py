@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import psutil
 
-from ctl.execute.local.node_files import remove_tree
+from ctl.local.execute.node_files import remove_tree
 from gossip.slots import SLOT_COUNT, SlotSet
 from shoal.testing import Error, Server
 from waiting import wait_until

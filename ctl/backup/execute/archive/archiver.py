@@ -34,10 +34,10 @@ from ctl.backup.plan.archive.index import GAP_MS, ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint
 from ctl.backup.plan.backup import REPLAY_SETTINGS, Manifest, choose_sources
 from ctl.backup.plan.series import SavedBackup
+from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors, login_state
+from ctl.core.execute.read.gather import gather, pause_after, require_joined
+from ctl.core.execute.read.settings import current_settings
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.fleet import Fleet, as_ctl_errors, login_state
-from ctl.execute.read.gather import gather, pause_after, require_joined
-from ctl.execute.read.settings import current_settings
 from ctl.snapshot import ClusterSnapshot
 from ctl.text import span
 

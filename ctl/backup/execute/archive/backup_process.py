@@ -25,8 +25,8 @@ from ctl.backup.execute.schedule import Schedule, add_backup
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.backup import Manifest
 from ctl.backup.plan.series import ScheduleResult
+from ctl.core.execute.connect.fleet import as_ctl_errors
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import as_ctl_errors
 
 CLEANUP_S = 10.0
 

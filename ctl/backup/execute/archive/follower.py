@@ -21,18 +21,18 @@ from ctl.backup.plan.archive.events import Following, OnEvent, Problem, Resynced
 from ctl.backup.plan.archive.following import is_shoal, resume_from, stream_source
 from ctl.backup.plan.archive.records import Chunk, Position
 from ctl.backup.plan.backup import ShardSource, best_replica
-from ctl.errors import CtlError
-from ctl.execute.connect.fleet import concurrently
-from ctl.execute.keys.replication_link import (
+from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.execute.keys.replication_link import (
     ReplicationPosition,
     SyncRefusedError,
     continue_link,
     read_stream,
     start_backlog,
 )
-from ctl.execute.read.gather import reply_text
-from ctl.execute.roles.successors import needs_comparison
-from ctl.plan.engines import SHOAL_AS_REPLICA
+from ctl.core.execute.read.gather import reply_text
+from ctl.core.plan.engines import SHOAL_AS_REPLICA
+from ctl.errors import CtlError
+from ctl.roles.execute.successors import needs_comparison
 from ctl.snapshot import Member, parse_info
 from node.resp.client import LinkError, ReplyError
 

@@ -23,8 +23,8 @@ from ctl.backup.plan.archive.times import (
     restorable_range,
 )
 from ctl.backup.plan.backup import BackupError, ShardFile
+from ctl.core.execute.keys.rdb import Cutter
 from ctl.errors import CtlError
-from ctl.execute.keys.rdb import Cutter
 
 MARGIN_MS = 60_000
 """How much is read around a range: a flush may straddle its ends, and a later failover may undo changes."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 import trio
 
 from ctl.backup.plan.backup import ARCHIVED_UNTIL
-from ctl.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.snapshot import Address
 from node.resp.client import LinkError, ReplyError
 

@@ -17,9 +17,9 @@ from ctl.backup.plan.archive.checkpoints import InvalidRoundError, imports_in, s
 from ctl.backup.plan.archive.following import data_primaries, own_cluster
 from ctl.backup.plan.archive.records import ShardState
 from ctl.backup.plan.backup import median_time_ms
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.read.gather import pause_after, reply_text, survey
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet, concurrently
-from ctl.execute.read.gather import pause_after, reply_text, survey
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, parse_cluster_nodes, parse_info, poll_period_s
 from node.resp.client import LinkError, ReplyError
 

@@ -20,8 +20,8 @@ from ctl.backup.plan.archive.records import Chunk
 from ctl.backup.plan.backup import BackupError, OwnedKeyFilter
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.backup.plan.stream import FLUSHING, IGNORED, RELATIVE, Argv, database, databases
-from ctl.execute.keys.rdb import Cutter
-from ctl.plan.engines import is_since
+from ctl.core.execute.keys.rdb import Cutter
+from ctl.core.plan.engines import is_since
 from gossip.slots import SlotSet
 from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch
 from node.formats.batches.keys import KeyBatch

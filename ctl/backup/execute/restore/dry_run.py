@@ -28,17 +28,17 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import TransferProgress
 from ctl.backup.plan.restore import Existing, RestoreResult, RestoreSource, check_target
 from ctl.backup.plan.selection import KeySelection
+from ctl.changes.execute.journal.context import primary_addresses
+from ctl.changes.execute.journal.lock import require_unlocked
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors
+from ctl.core.execute.keys.batches import EXISTS, each_key
+from ctl.core.execute.keys.rdb import Entry, kinds_in, of_kind
+from ctl.core.execute.keys.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
+from ctl.core.execute.read.gather import gather
+from ctl.core.plan.optional_types import command_for
 from ctl.errors import CtlError
-from ctl.execute.connect.call import call_each
-from ctl.execute.connect.fleet import Fleet, as_ctl_errors
-from ctl.execute.journal.context import primary_addresses
-from ctl.execute.journal.lock import require_unlocked
-from ctl.execute.keys.batches import EXISTS, each_key
-from ctl.execute.keys.rdb import Entry, kinds_in, of_kind
-from ctl.execute.keys.routes import CALL_TIMEOUT_S, RoutedReply, SlotRouter
-from ctl.execute.read.gather import gather
-from ctl.plan.capacity import shortage_remedy, shortage_risks
-from ctl.plan.optional_types import command_for
+from ctl.slots.plan.capacity import shortage_remedy, shortage_risks
 from ctl.snapshot import Address, ClusterSnapshot
 from node.formats.batches.keys import KeyBatch, positions
 from node.formats.rdb.errors import RdbError

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from ctl.backup.execute.restore.memory import KEY_BYTES
 from ctl.backup.execute.restore.run import RestoreTarget
-from ctl.execute.keys.rdb import Entry, entries_in
-from ctl.plan.capacity import Capacity, Shortage, limited_nodes
+from ctl.core.execute.keys.rdb import Entry, entries_in
+from ctl.slots.plan.capacity import Capacity, Shortage, limited_nodes
 from ctl.snapshot import Address, ClusterSnapshot
 from node.base.size_limits import DEFAULT
 from node.formats.batches.keys import KeyBatch

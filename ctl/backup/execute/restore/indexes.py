@@ -16,10 +16,10 @@ import msgpack
 import trio
 
 from ctl.backup.plan.restore import Existing, RestoreResult
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.keys.rdb import Catalog
-from ctl.execute.keys.routes import CALL_TIMEOUT_S, SlotRouter
-from ctl.execute.read.definitions import (
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.keys.rdb import Catalog
+from ctl.core.execute.keys.routes import CALL_TIMEOUT_S, SlotRouter
+from ctl.core.execute.read.definitions import (
     index_options,
     index_outline,
     means_none,

@@ -37,13 +37,12 @@ from ctl.backup.execute.restore.reencode import WAYS, Reencoder, is_unreadable, 
 from ctl.backup.execute.restore.templates import TemplateSender
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestoreResult
-from ctl.errors import CtlError
-from ctl.execute.connect.call import call_each
-from ctl.execute.connect.fleet import as_ctl_errors, primary_exception
-from ctl.execute.connect.large_requests import SMALL_BYTES, size_refusal
-from ctl.execute.connect.steady_time import steady_ms
-from ctl.execute.keys.batches import KeyCommands
-from ctl.execute.keys.rdb import (
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.connect.fleet import as_ctl_errors, primary_exception
+from ctl.core.execute.connect.large_requests import SMALL_BYTES, size_refusal
+from ctl.core.execute.connect.steady_time import steady_ms
+from ctl.core.execute.keys.batches import KeyCommands
+from ctl.core.execute.keys.rdb import (
     Catalog,
     Cutter,
     Entry,
@@ -55,10 +54,11 @@ from ctl.execute.keys.rdb import (
     of_kind,
     revised,
 )
-from ctl.execute.keys.routes import RoutedReply, SlotRouter
-from ctl.execute.read.memory import memory_remedy
-from ctl.plan.capacity import COMPRESSIBLE_BYTES
-from ctl.plan.optional_types import EXPIRING_FIELDS
+from ctl.core.execute.keys.routes import RoutedReply, SlotRouter
+from ctl.core.execute.read.memory import memory_remedy
+from ctl.core.plan.optional_types import EXPIRING_FIELDS
+from ctl.errors import CtlError
+from ctl.slots.plan.capacity import COMPRESSIBLE_BYTES
 from ctl.snapshot import Address
 from ctl.text import name_of
 from gossip.slots import SlotSet

@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping, Sequence
 from itertools import count
 
+from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors
+from ctl.core.execute.read.gather import hint_for, refused
+from ctl.core.execute.read.memory import memory_remedy
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import Fleet, as_ctl_errors
-from ctl.execute.read.gather import hint_for, refused
-from ctl.execute.read.memory import memory_remedy
 from ctl.snapshot import Address, ClusterSnapshot
 from gossip.slots import key_slot
 from node.resp.client import LinkError, ReplyError

@@ -12,7 +12,7 @@ from collections import defaultdict
 
 import trio
 
-from ctl.execute.keys.rdb import revised
+from ctl.core.execute.keys.rdb import revised
 from ctl.snapshot import Address
 from node.formats.batches.keys import KeyBatch
 from node.formats.rdb.errors import RdbError

@@ -18,10 +18,10 @@ import trio
 from ctl.backup.execute.keys import commands_of
 from ctl.backup.execute.restore import trial
 from ctl.backup.plan.stream import CommandInfo, title_of
+from ctl.core.execute.connect.fleet import Fleet, primary_exception
 from ctl.errors import CtlError
-from ctl.execute.connect.fleet import Fleet, primary_exception
-from ctl.execute.local.cluster import LocalCluster
-from ctl.execute.local.node_conf import Directive
+from ctl.local.execute.cluster import LocalCluster
+from ctl.local.execute.node_conf import Directive
 from ctl.snapshot import parse_info
 from ctl.text import count, name_of
 from gossip.slots import SLOT_COUNT

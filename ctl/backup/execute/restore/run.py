@@ -35,18 +35,18 @@ from ctl.backup.plan.restore import (
     replaced_primaries,
 )
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
+from ctl.changes.execute.journal.context import primary_addresses
+from ctl.changes.execute.journal.lock import KEY, locked
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.steady_time import clock_step_ms, steady_ms, steady_us
+from ctl.core.execute.keys.losses import noting_losses
+from ctl.core.execute.keys.rdb import READ_BYTES, Cutter
+from ctl.core.execute.keys.routes import SlotRouter
+from ctl.core.execute.read.databases import database_count
+from ctl.core.execute.read.gather import gather
+from ctl.core.execute.read.users import shared_users
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently
-from ctl.execute.connect.steady_time import clock_step_ms, steady_ms, steady_us
-from ctl.execute.journal.context import primary_addresses
-from ctl.execute.journal.lock import KEY, locked
-from ctl.execute.keys.losses import noting_losses
-from ctl.execute.keys.rdb import READ_BYTES, Cutter
-from ctl.execute.keys.routes import SlotRouter
-from ctl.execute.read.databases import database_count
-from ctl.execute.read.gather import gather
-from ctl.execute.read.users import shared_users
-from ctl.plan.capacity import evicted_between
+from ctl.slots.plan.capacity import evicted_between
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import count, name_of
 from node.formats.batches.keys import KeyBatch

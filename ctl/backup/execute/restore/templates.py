@@ -9,8 +9,8 @@ from collections.abc import Iterable
 import trio
 
 from ctl.backup.plan.backup import OwnedKeyFilter
-from ctl.execute.connect.call import call_each
-from ctl.execute.keys.routes import SlotRouter
+from ctl.core.execute.connect.call import call_each
+from ctl.core.execute.keys.routes import SlotRouter
 from ctl.snapshot import Address
 from gossip.slots import SlotSet
 from node.formats.stream_marks import TEMPLATE, TEMPLATE_LEASE_S

@@ -31,14 +31,14 @@ from ctl.backup.execute.restore.run import RestoreTarget, pieces_of, restore
 from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, TransferProgress
 from ctl.backup.plan.restore import backup_source
+from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently, primary_exception
+from ctl.core.execute.keys.rdb import Cutter, Entry, entries_in
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
-from ctl.execute.connect.fleet import Credentials, Fleet, concurrently, primary_exception
-from ctl.execute.keys.rdb import Cutter, Entry, entries_in
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster, LocalNode
-from ctl.execute.local.node_conf import Directive, render
-from ctl.execute.local.ports import PORT_MAX, reserved
-from ctl.execute.local.prefork import OWN_SERVER
+from ctl.local.execute import cluster as local
+from ctl.local.execute.cluster import LocalCluster, LocalNode
+from ctl.local.execute.node_conf import Directive, render
+from ctl.local.execute.ports import PORT_MAX, reserved
+from ctl.local.execute.prefork import OWN_SERVER
 from ctl.snapshot import Address
 from ctl.text import count, name_of
 from gossip.slots import SLOT_COUNT

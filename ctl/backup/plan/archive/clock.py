@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from ctl.backup.plan.archive.index import GAP_MS
 from ctl.backup.plan.archive.records import ShardState
-from ctl.plan.clocks import TOLERANCE_MS
+from ctl.core.plan.clocks import TOLERANCE_MS
 
 SETTLE_MS = 30_000
 START_SKEW_MS = 60_000

@@ -12,8 +12,8 @@ from typing import NamedTuple
 from ctl.backup.plan.archive.calendar_time import parse_calendar_time, utc_datetime
 from ctl.backup.plan.archive.index import ArchiveIndex, Period, StartingPoint
 from ctl.backup.plan.backup import BackupError
+from ctl.core.plan.durations import duration_ms
 from ctl.errors import CtlError, UsageError
-from ctl.plan.durations import duration_ms
 from ctl.text import one_line, span
 
 TIME_FORMS = "2026-07-01T14:30:00Z, 'yesterday 14:30', '10m ago', a log's timestamp, a Unix time or latest"

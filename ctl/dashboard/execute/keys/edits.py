@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ctl.core.execute.connect.redirects import REDIRECTS
 from ctl.dashboard.execute.keys.connection import checked
 from ctl.dashboard.execute.keys.session import RoutedKey
 from ctl.dashboard.execute.keys.summaries import facts_of
@@ -17,7 +18,6 @@ from ctl.dashboard.plan.key_edits import SERIES, Command, Edit, command_line, co
 from ctl.dashboard.plan.notation import Truncated, escape
 from ctl.dashboard.plan.value_page import version_of
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.redirects import REDIRECTS
 from node.resp.client import LinkError, ReplyError
 
 ATTEMPTS = 20

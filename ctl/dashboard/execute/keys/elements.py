@@ -10,6 +10,7 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias
 
+from ctl.core.execute.read.inspection import LINKS
 from ctl.dashboard.execute.keys.connection import checked, optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey
 from ctl.dashboard.execute.keys.summaries import facts_of
@@ -33,7 +34,6 @@ from ctl.dashboard.plan.value_page import (
     plain_row,
 )
 from ctl.errors import CtlError, UsageError
-from ctl.execute.read.inspection import LINKS
 from ctl.snapshot import parse_info
 from node.resp.client import ReplyError
 

@@ -12,17 +12,17 @@ from typing import Any
 
 import trio
 
+from ctl.core.execute.connect.redirects import parse_redirect, send
+from ctl.core.execute.keys.scan import Cursor, Scan
+from ctl.core.execute.read.gather import ask
+from ctl.core.execute.read.inspection import LINKS
 from ctl.dashboard.execute.keys.connection import checked, optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey, Session
 from ctl.dashboard.execute.keys.without_info import run_id_from
 from ctl.dashboard.plan.notation import NAME_BYTES, Search, Truncated, escape, size_of
 from ctl.dashboard.plan.value_page import PAGE_BYTES, PAGE_ROWS
 from ctl.errors import CtlError
-from ctl.execute.connect.redirects import parse_redirect, send
-from ctl.execute.keys.scan import Cursor, Scan
-from ctl.execute.read.gather import ask
-from ctl.execute.read.inspection import LINKS
-from ctl.plan.unsharded import databases_in
+from ctl.slots.plan.unsharded import databases_in
 from ctl.snapshot import Address, NodeView, keys_by_database
 from ctl.text import slots_named
 from gossip.slots import SlotSet, database_slot

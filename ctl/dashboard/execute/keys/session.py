@@ -10,13 +10,13 @@ from typing import Any
 
 import trio
 
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
+from ctl.core.execute.read.gather import gather
 from ctl.dashboard.execute.keys.connection import BoundedConnection, checked
 from ctl.dashboard.execute.keys.without_info import with_databases
 from ctl.dashboard.plan.key_edits import Command
 from ctl.errors import CtlError, UnreachableError
-from ctl.execute.connect.fleet import Fleet
-from ctl.execute.connect.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
-from ctl.execute.read.gather import gather
 from ctl.pin import Pin
 from ctl.snapshot import Address, ClusterSnapshot, Member, owners, pinned
 from gossip.slots import SlotSet, slot_in

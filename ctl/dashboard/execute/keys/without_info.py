@@ -8,10 +8,10 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.plan.proxy import DATABASES
 from ctl.dashboard.execute.keys.connection import pairs
-from ctl.execute.connect.fleet import Fleet, concurrently
 from ctl.inspection import parse_links
-from ctl.plan.proxy import DATABASES
 from ctl.snapshot import ClusterSnapshot, NodeView
 from node.resp.client import LinkError, Reply, ReplyError
 

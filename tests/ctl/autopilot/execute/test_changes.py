@@ -10,14 +10,14 @@ import pytest
 import trio
 
 from ctl.autopilot.execute.changes import OvertakenError, WatchedChange, yield_to_others
+from ctl.changes.execute.change import ChangeTarget
+from ctl.changes.execute.journal.context import ChangeContext
+from ctl.changes.execute.journal.journal import Journal, unfinished
+from ctl.changes.execute.journal.lock import LockedError
+from ctl.changes.plan.change import Attach, Change, Failover, Move, Restart, Roster, SetVoters, Start
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.errors import CtlError
-from ctl.execute.changes.change import ChangeTarget
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.journal.context import ChangeContext
-from ctl.execute.journal.journal import Journal, unfinished
-from ctl.execute.journal.lock import LockedError
-from ctl.execute.roles.successors import SuccessorCheck
-from ctl.plan.change import Attach, Change, Failover, Move, Restart, Roster, SetVoters, Start
+from ctl.roles.execute.successors import SuccessorCheck
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
 from node.resp.client import LinkError
@@ -47,8 +47,8 @@ def run(before: ClusterSnapshot, change: Change, monkeypatch: pytest.MonkeyPatch
         async def objection(_: ClusterSnapshot) -> str:
             return reason
 
-        monkeypatch.setattr("ctl.execute.journal.deployment.gather", gather)
-        monkeypatch.setattr("ctl.execute.changes.steps.do", lambda *_: trio.sleep(100))
+        monkeypatch.setattr("ctl.changes.execute.journal.deployment.gather", gather)
+        monkeypatch.setattr("ctl.changes.execute.steps.do", lambda *_: trio.sleep(100))
         context = ChangeContext(WHERE.deployment(), (), change.roster, None, 10, lambda: None, print)
         await WatchedChange(replace(WHERE, compare=print), before, change, print).run(context, objection)
 
@@ -92,7 +92,7 @@ async def test_a_long_comparison_is_no_stall_but_yields_to_a_pause(
 async def test_a_change_does_not_wait_for_a_node_that_most_suspect(
     change: Change, clusters: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ctl.execute.connect.fleet.Fleet.connect", lambda *_: pytest.fail("it connects"))
+    monkeypatch.setattr("ctl.core.execute.connect.fleet.Fleet.connect", lambda *_: pytest.fail("it connects"))
     *others, last = clusters.three_shards()
     suspicions = {(viewer, last.name): {"flags": {"fail?"}} for viewer in "axy"}
     snapshot = clusters.build(*others, replace(last, answers=False), edit=suspicions)

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from ctl.autopilot.plan.discovery import choose_cluster, is_half_formed, ordered_pool
-from ctl.plan.clusters import REPLACED, clusters_in
-from ctl.plan.steps import PlanError
+from ctl.core.plan.clusters import REPLACED, clusters_in
+from ctl.core.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot
 
 

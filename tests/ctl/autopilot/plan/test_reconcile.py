@@ -9,9 +9,9 @@ from ctl.autopilot.plan.forecast import forecast
 from ctl.autopilot.plan.history import History
 from ctl.autopilot.plan.reconcile import reconcile
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.plan.change import Attach, Failover, Join, Leave, Move, Start, Stop
 from ctl.inspection import Inspection, NodeFacts
-from ctl.plan.change import Attach, Failover, Join, Leave, Move, Start, Stop
-from ctl.plan.repairs import Meet
+from ctl.repair.plan.repairs import Meet
 from ctl.snapshot import ClusterSnapshot
 from gossip.slots import SlotSet
 from tests.support.autopilot_model import KEYS, ModelCluster, address, formed

@@ -27,8 +27,8 @@ from ctl.backup.execute.store import ObjectStore
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.events import Archiving, Event
 from ctl.backup.plan.series import Retention, ScheduleResult
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.journal.lock import locked
+from ctl.changes.execute.journal.lock import locked
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.snapshot import Address
 from programs import server_program
 from shoal.testing import Cluster, Server

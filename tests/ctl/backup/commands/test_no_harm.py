@@ -26,8 +26,8 @@ from ctl.backup.execute.restore import run
 from ctl.backup.execute.restore.load import KeyLoader
 from ctl.backup.execute.segments.folder import read_catalog
 from ctl.backup.plan.series import BackupStatus, name_at
-from ctl.execute.journal.lock import KEY
-from ctl.execute.keys import routes
+from ctl.changes.execute.journal.lock import KEY
+from ctl.core.execute.keys import routes
 from node.resp.client import ConnectionLost
 from programs import program
 from shoal.testing import Cluster, Server

@@ -24,9 +24,9 @@ from ctl.backup.execute import take as backup
 from ctl.backup.execute.restore import trial as restore_trial
 from ctl.backup.execute.schedule import due_in_s
 from ctl.backup.plan.backup import UNELECTED, Manifest
+from ctl.core.execute.connect import shell
 from ctl.errors import CtlError
-from ctl.execute.connect import shell
-from ctl.execute.local import cluster as local
+from ctl.local.execute import cluster as local
 from waiting import wait_until, wait_until_async
 
 PUT = 'mkdir -p "$(dirname "{0}/$BACKUP_NAME")" && cp "$BACKUP_FILE" "{0}/$BACKUP_NAME"'

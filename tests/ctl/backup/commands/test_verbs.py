@@ -19,9 +19,9 @@ from redis.exceptions import ResponseError
 
 from connections import shut_down
 from ctl.backup.execute.restore import load as restore_load
+from ctl.core.execute.keys.replication_link import ReplicationLink
+from ctl.core.execute.keys.routes import SlotRouter
 from ctl.errors import UnreachableError
-from ctl.execute.keys.replication_link import ReplicationLink
-from ctl.execute.keys.routes import SlotRouter
 from ctl.importing.execute import live as import_live
 from gossip.slots import key_slot
 from programs import program

@@ -12,7 +12,7 @@ from ctl.backup.execute.restore.replay import replay_node
 from ctl.backup.plan.archive.lineage import Extent, ReplayPath
 from ctl.backup.plan.archive.records import Chunk, Position
 from ctl.backup.plan.backup import BackupError
-from ctl.execute.keys.rdb import Catalog, Cutter, entries_in
+from ctl.core.execute.keys.rdb import Catalog, Cutter, entries_in
 from node.formats.batches.keys import KeyBatch
 from node.resp.client import encode_command
 

@@ -24,7 +24,7 @@ from ctl.backup.plan.backup import (
 from ctl.backup.plan.restore import CONFLICTS_KEPT, DatabaseMap, RestoreResult, backup_source, plan_restore
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.backup.render.report import outcome_document, written_again
-from ctl.plan.steps import PlanError
+from ctl.core.plan.steps import PlanError
 from gossip.slots import key_slot
 
 

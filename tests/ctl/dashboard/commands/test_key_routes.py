@@ -17,14 +17,14 @@ import pytest
 import redis
 import trio
 
+from ctl.core.execute.connect import redirects
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.read.gather import gather
+from ctl.core.plan.optional_types import TYPES
 from ctl.dashboard.commands.key_routes import KeyRoutes
 from ctl.dashboard.execute.keys import connection, documents, edits, scan, series, session, values
 from ctl.dashboard.plan.notation import VALUE_BYTES, escape, unescape
 from ctl.errors import CtlError
-from ctl.execute.connect import redirects
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.read.gather import gather
-from ctl.plan.optional_types import TYPES
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import json_text
 from gossip.slots import database_slot

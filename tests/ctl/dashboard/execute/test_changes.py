@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 import trio
 
+from ctl.core.execute.connect.fleet import Credentials
+from ctl.core.execute.connect.tls import TlsOptions
 from ctl.dashboard.execute import changes as module
 from ctl.dashboard.execute.changes import ChangeLauncher, args_of, environment_of
 from ctl.errors import CtlError, UsageError
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.connect.tls import TlsOptions
 from ctl.snapshot import Address
 
 # Writes the plan that it is told to, and says what it was given. What changes something waits for Ctrl-C.

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from ctl.commands.apply import read_plan
-from ctl.execute.journal.journal import Journal, journals_of
+from ctl.changes.commands.apply import read_plan
+from ctl.changes.execute.journal.journal import Journal, journals_of
 
 
 @pytest.fixture(scope="module")

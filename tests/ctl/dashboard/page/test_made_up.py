@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import trio
 
+from ctl.changes.plan.autopilot_status import AutopilotStatus, PauseRecord, Report
 from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import AccessControl
 from ctl.dashboard.execute.details import ClusterDetails
@@ -19,7 +20,6 @@ from ctl.doctor.plan.facts import Examination, NodeVitals, SlowCommand
 from ctl.hot_keys.plan import CostlyKey
 from ctl.inspection import Inspection, NodeFacts
 from ctl.memory.plan import MemoryScan, ScannedKey
-from ctl.plan.autopilot_status import AutopilotStatus, PauseRecord, Report
 from ctl.snapshot import ClusterSnapshot
 from ctl.watch.plan.events import Sample
 from ctl.watch.plan.metrics import NodeMetrics

@@ -9,7 +9,7 @@ from typing import Any
 
 from redis import Redis
 
-from ctl.execute.local.processes import send_signal
+from ctl.local.execute.processes import send_signal
 from json_documents import document
 from waiting import wait_until
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from ctl.changes.plan.change import Change, Move, Roster
 from ctl.dashboard.plan.change_progress import ProgressTracker
-from ctl.plan.change import Change, Move, Roster
 
 
 def test_progress_is_derived_from_slot_ownership(clusters: Any) -> None:

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from ctl.core.plan.sizes import MIB
 from ctl.doctor.plan.balance import uneven_load, uneven_memory
 from ctl.doctor.plan.facts import Examination, NodeVitals
 from ctl.inspection import Inspection, NodeFacts
-from ctl.plan.sizes import MIB
 
 
 def busy(clusters: Any, rates: Sequence[int], slots: dict[int, float], stats: str = "") -> Examination:

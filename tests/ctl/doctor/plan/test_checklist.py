@@ -9,8 +9,8 @@ import pytest
 
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination, NodeVitals
+from ctl.health.plan.check import Finding
 from ctl.inspection import Inspection, NodeFacts
-from ctl.plan.check import Finding
 
 Found = Callable[..., dict[str, Finding]]
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
+from ctl.core.plan.sizes import MIB, size
 from ctl.doctor.plan.facts import Examination, LargeCommand, NodeVitals, SlowCommand
 from ctl.doctor.plan.load import CHECKLIST
+from ctl.health.plan.check import Finding
 from ctl.inspection import Inspection
 from ctl.memory.plan import MemoryScan, ScannedKey
-from ctl.plan.check import Finding
-from ctl.plan.sizes import MIB, size
 from node.workers.exclusion import ExclusiveReason
 
 

@@ -13,9 +13,9 @@ import pytest
 import trio
 from redis import Redis, RedisError
 
+from ctl.changes.execute.journal.lock import KEY, Lease, LockKey, LockOwner
 from ctl.drill.execute.run import DrillRunner
-from ctl.execute.journal.lock import KEY, Lease, LockKey, LockOwner
-from ctl.execute.local.node_files import FormerFiles
+from ctl.local.execute.node_files import FormerFiles
 from programs import program
 from small_clusters import Create, kill_command, send
 from verbs import begun

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from ctl.changes.execute.journal.autopilot_status import REPORTS
 from ctl.drill.execute.replacement import Destroyer
-from ctl.execute.journal.autopilot_status import REPORTS
-from ctl.execute.local.node_files import keep_copy
+from ctl.local.execute.node_files import keep_copy
 from ctl.snapshot import Member
 from shoal.testing import Cluster
 from waiting import wait_until

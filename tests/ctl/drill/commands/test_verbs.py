@@ -19,6 +19,7 @@ import trio
 from click.testing import CliRunner
 from redis import Redis
 
+from ctl.changes.execute.journal.autopilot_status import HOLDS
 from ctl.cli import cli
 from ctl.drill.execute import faults
 from ctl.drill.execute.history_file import read_history
@@ -26,8 +27,7 @@ from ctl.drill.execute.run import DrillRunner
 from ctl.drill.plan.history import Write, WriteOutcome
 from ctl.drill.plan.records import DrillRecords
 from ctl.errors import CtlError
-from ctl.execute.journal.autopilot_status import HOLDS
-from ctl.execute.local import cluster as local
+from ctl.local.execute import cluster as local
 from ctl.snapshot import Address
 from node.resp.client import ReplyError
 from verbs import begun

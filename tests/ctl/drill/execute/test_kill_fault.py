@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 import trio
 
+from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.read.gather import gather
 from ctl.drill.execute import faults
-from ctl.execute.connect.fleet import Credentials, Fleet
-from ctl.execute.local.processes import send_signal
-from ctl.execute.read.gather import gather
+from ctl.local.execute.processes import send_signal
 from small_clusters import Create, send
 
 

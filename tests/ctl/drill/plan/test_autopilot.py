@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from ctl.autopilot.plan.spec import Spec
+from ctl.changes.plan.autopilot_status import AutopilotStatus, PauseRecord, Report
 from ctl.drill.plan.autopilot import with_autopilot
 from ctl.drill.plan.drill import Drill, plan_drill
 from ctl.errors import CtlError
-from ctl.plan.autopilot_status import AutopilotStatus, PauseRecord, Report
 
 NONE = AutopilotStatus()
 RUNNING = AutopilotStatus((Report("ada@here", "settled", ""),))

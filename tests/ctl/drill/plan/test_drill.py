@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from ctl.core.plan.steps import PlanError
 from ctl.drill.plan.drill import Drill, plan_drill
 from ctl.errors import CtlError, UsageError
-from ctl.plan.steps import PlanError
 
 
 def names(members: Any) -> list[int]:

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from ctl.core.plan.steps import PlanError
 from ctl.explain.plan.slot import UNREAD, Explanation, KeyCopy, choose, explain_key, explain_slot
 from ctl.inspection import Inspection
-from ctl.plan.steps import PlanError
 from gossip.slots import key_slot
 
 

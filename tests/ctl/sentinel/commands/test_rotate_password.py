@@ -12,7 +12,7 @@ from redis import ConnectionError as Disconnected
 from redis import Redis
 
 from applications import Application, takes
-from ctl.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.fleet import Fleet
 from programs import program
 from verbs import begun
 from waiting import wait_until

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from redis import Redis, RedisError
 
-from ctl.execute.connect.fleet import Credentials
-from ctl.execute.local import cluster as local
-from ctl.execute.local.cluster import LocalCluster, LocalNode
+from ctl.core.execute.connect.fleet import Credentials
+from ctl.local.execute import cluster as local
+from ctl.local.execute.cluster import LocalCluster, LocalNode
 from programs import program
 from shoal.testing import Node
 from waiting import wait_until

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 import trio
 
-from ctl.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.sentinel.execute.gather import info_of
 from ctl.snapshot import Address
 from node.resp.client import ConnectionLost

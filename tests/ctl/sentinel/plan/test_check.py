@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ctl.plan.findings.finding import Finding
+from ctl.health.plan.findings.finding import Finding
 from ctl.sentinel.plan.check import check, for_standalone
 from ctl.sentinel.plan.convergence import unmet_condition
 from ctl.snapshot import Address

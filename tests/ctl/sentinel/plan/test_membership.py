@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from ctl.core.plan.steps import PlanError
 from ctl.errors import EXIT_FAILED, EXIT_USAGE
-from ctl.plan.steps import PlanError
 from ctl.sentinel.plan.membership import also_forgotten, plan_removal, require_unused
 from ctl.snapshot import Address
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from ctl.execute.keys.rdb import Cutter, entries_in
+from ctl.core.execute.keys.rdb import Cutter, entries_in
 from node.app.node import Node
 from node.config.table import ENABLE_MODULE_COMMAND
 from node.engine.keyspace.defrag import DefragCycle

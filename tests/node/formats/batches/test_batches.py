@@ -10,8 +10,8 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from ctl.execute.keys.batches import KeyCommands, each_key, replies_of
-from ctl.execute.keys.rdb import Cutter, entries_in
+from ctl.core.execute.keys.batches import KeyCommands, each_key, replies_of
+from ctl.core.execute.keys.rdb import Cutter, entries_in
 from ctl.verify.execute.content import content_of
 from gossip.slots import SLOT_COUNT, slot_in
 from node.formats.batches.equality import changed, fingerprints, unequal

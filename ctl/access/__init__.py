@@ -1,0 +1,1 @@
+"""Passwords, certificates and users: `rotate-password` and `rotate-certificates`."""

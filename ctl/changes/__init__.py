@@ -1,0 +1,1 @@
+"""What every change needs, from its plan to its journal: `apply`, `resume` and `rollback`."""

@@ -1,0 +1,75 @@
+"""`ctl cluster resume`"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import click
+
+from ctl.changes.commands.change import (
+    ChangeOptions,
+    accept_data_option,
+    journal_option,
+    run_and_report,
+    run_options,
+)
+from ctl.changes.commands.unfinished import (
+    find_unfinished,
+    nothing_unfinished,
+    outgrown_limits,
+    with_journal_passwords,
+)
+from ctl.changes.execute.change import resume
+from ctl.changes.plan.change import Change, Configure
+from ctl.changes.render.change import print_plan
+from ctl.core.commands.common import Decorated, Verb, confirm, maxmemory_option
+from ctl.core.render.console import stderr
+from ctl.errors import UsageError
+
+
+def no_rewrite_option(function: Decorated) -> Decorated:
+    text = "Finish a change of settings without saving it in the nodes' configuration files."
+    return click.option("--no-rewrite", is_flag=True, help=text)(function)
+
+
+@click.command("resume", cls=Verb, example="ctl cluster resume")
+@no_rewrite_option
+@journal_option
+@maxmemory_option
+@accept_data_option
+@run_options
+def command(no_rewrite: bool, **options: Any) -> None:
+    """Finish an interrupted change.
+
+    Follows the journal of the ctl that started the change. On another machine, where there is no journal, it
+    finishes slot moves that are still open.
+    """
+    resume_change(with_journal_passwords(ChangeOptions.of(options)), no_rewrite=no_rewrite)
+
+
+def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
+    """Implements `resume` for both clusters and sentinels. Raises CtlError."""
+    found = find_unfinished(opts)
+    if found is None:
+        nothing_unfinished(opts)
+        return
+    risks = outgrown_limits(opts, found.change, backward=False)
+    found = replace(found, change=replace(found.change, risks=(*found.change.risks, *risks)))
+    if no_rewrite:
+        found = replace(found, change=_without_rewrites(found.change))
+    if not opts.as_json:
+        print_plan(stderr(), found.change)
+    if risks:
+        try:
+            confirm("Go on?", yes=opts.yes, as_json=opts.as_json)
+        except UsageError as error:  # JSON and the dashboard have shown no plan
+            raise UsageError(risks[0], "To go on anyway, run `ctl cluster resume --yes`.") from error
+    run_and_report(opts, lambda on_event: resume(opts.location, found, on_event))
+
+
+def _without_rewrites(change: Change) -> Change:
+    if not any(isinstance(step, Configure) for step in change.steps):
+        raise UsageError(f"--no-rewrite does not apply to {change.verb}", "Leave it out.")
+    steps = (replace(step, rewrite=False) if isinstance(step, Configure) else step for step in change.steps)
+    return replace(change, steps=tuple(steps))

@@ -1,0 +1,66 @@
+"""Which servers are compatible with each other.
+
+Cluster bus messages carry extensions, which Redis and Valkey have numbered independently since the fork.
+Valkey 8 mistakes the secret that Redis 8 sends for the sender's client address, and redirects clients there.
+Shoal nodes can tell the two apart, so a cluster can migrate from one to the other via Shoal.
+
+Since Valkey 9.1, ACL rules may name databases, and every user there has such a rule.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from ctl.core.plan.steps import PlanError
+
+_NUMBER = re.compile(r"\d+")
+SECRETIVE = ("redis", (8,))
+DUPED = ("valkey", (8,))
+HIDES_VECTORS = "redis", (8, 0)  # it does not propagate a VADD that replaces a vector
+LIMITS_DATABASES = ("valkey", (9, 1))
+NAMES_VOTERS = ("shoal", (0, 9))
+KEEPS_RECORDS = ("shoal", (0, 11))
+MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to addresses that do not exist"
+SHOAL_AS_REPLICA = "9.0.0"
+
+
+def keeps_import_mode(server: str) -> bool:
+    """Whether it saves that mode in its file, and leaves it on after the import's end."""
+    return server.startswith(("valkey", "shoal")) and not is_since(server, ("shoal", (0, 11)))
+
+
+def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
+    """Whether `server`, such as `valkey 9.1.0`, has the name in `since` and at least its version."""
+    name, _, version = server.partition(" ")
+    return name == since[0] and tuple(map(int, _NUMBER.findall(version))) >= since[1]
+
+
+def limits_databases(server: str) -> bool:
+    """Whether the server can restrict users to certain databases."""
+    return server.startswith("shoal ") or is_since(server, LIMITS_DATABASES)
+
+
+def lacks_voters(server: str) -> bool:
+    """Whether the server's name and version show that it does not support named voters."""
+    return bool(server) and not is_since(server, NAMES_VOTERS)
+
+
+def replica_version(server: str) -> str:
+    """The Valkey version that `server` announces to its primary as a replica; empty if it announces none."""
+    name, _, version = server.partition(" ")
+    return {"valkey": version, "shoal": SHOAL_AS_REPLICA}.get(name, "")
+
+
+def clash(servers: Iterable[str]) -> tuple[str, str] | None:
+    """A Redis and a Valkey among `servers` that cannot share a cluster; None if there is no such pair."""
+    servers = sorted(set(servers))
+    redis = next((server for server in servers if is_since(server, SECRETIVE)), None)
+    valkey = next((server for server in servers if is_since(server, DUPED)), None)
+    return (redis, valkey) if redis is not None and valkey is not None else None
+
+
+def check_compatible(servers: Iterable[str], hint: str) -> None:
+    """Raises PlanError when some of `servers` cannot be in one cluster."""
+    if (found := clash(servers)) is not None:
+        raise PlanError(f"{' and '.join(found)} cannot be in one cluster: {MISREAD}", hint)

@@ -1,1 +1,0 @@
-"""Creating, changing and repairing a cluster."""

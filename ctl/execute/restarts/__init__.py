@@ -1,1 +1,0 @@
-"""Rolling restarts and upgrades."""

@@ -1,1 +1,0 @@
-"""Failovers, voters and planned work in the durable mode."""

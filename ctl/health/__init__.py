@@ -1,0 +1,1 @@
+"""The state of a cluster: `status`, `nodes` and `check`."""

@@ -1,0 +1,1 @@
+"""Which nodes form a cluster: `create`, `add-node` and `remove-node`."""

@@ -1,0 +1,1 @@
+"""Rolling restarts, and `ctl cluster upgrade`."""

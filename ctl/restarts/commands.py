@@ -1,0 +1,132 @@
+"""`ctl cluster upgrade`"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from ctl.changes.commands.change import ChangeOptions, build, change_options, make_change
+from ctl.changes.plan.change import Change
+from ctl.core.commands.addresses import node_name
+from ctl.core.commands.common import ClusterTarget, Verb
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.settings import current_settings
+from ctl.core.render.formatting import plural
+from ctl.errors import UsageError
+from ctl.local.execute.versions import version_of
+from ctl.restarts.execute.changelog import changelog_notices, used_features
+from ctl.restarts.execute.upgrade import next_server
+from ctl.restarts.plan.changelog import SEARCH
+from ctl.restarts.plan.rolling import (
+    PERSISTENCE,
+    ServerProgram,
+    already_running,
+    before_upgrade,
+    check_mixed_versions,
+    plan_upgrade,
+    upgrade_steps,
+    without_replica,
+)
+from ctl.roles.plan.records import after_upgrade
+from ctl.snapshot import ClusterSnapshot
+from node.base.version import SHOAL_VERSION
+
+FORGOTTEN = (
+    "Settings made with CONFIG SET are lost unless they are in the nodes' files. "
+    "`ctl cluster call CONFIG REWRITE` saves them first."
+)
+MAY_EVICT = (
+    "A node without a replica may evict keys as it starts, if its file has a lower maxmemory or another "
+    "maxmemory-policy than it runs with. Check the files first."
+)
+LOST_INDEXES = (
+    "Redis and Valkey nodes get no search indexes from Shoal. If they replace all Shoal nodes, the keys stay "
+    "but the indexes are lost, even after a rollback. Keep your FT.CREATE commands."
+)
+UNKNOWN_SUPPORT = (
+    "The cluster has named voters. If the command starts Redis, Valkey or a Shoal without them, run "
+    "`ctl cluster voters --primaries` first."
+)
+
+
+@click.command("upgrade", cls=Verb, example="ctl cluster upgrade --server valkey-server")
+@click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
+@click.option(
+    "--server", help="Switch a local cluster to another server: shoal, redis-server, valkey-server."
+)
+@click.option(
+    "--restart-command",
+    metavar="COMMAND",
+    help="Shell command that restarts $NODE, where ctl did not start it (also: $NODE_HOST, $NODE_PORT).",
+)
+@click.option("--allow-outage", is_flag=True, help="Also restart primaries without a replica.")
+@change_options
+def command(
+    nodes: tuple[str, ...],
+    server: str | None,
+    restart_command: str | None,
+    allow_outage: bool,
+    **options: Any,
+) -> None:
+    """Upgrade node by node without downtime.
+
+    Restarts the nodes with the version that is installed now, or with another server (--server). The new
+    version is first tried beside the cluster, with the settings and data of its nodes. Replicas come first,
+    and each primary hands its slots to a replica before it is stopped. A node is upgraded when it is
+    synchronised and the others reach it. If that fails, it goes back to its old version and the
+    upgrade stops; `ctl cluster resume` continues it, and `ctl cluster rollback` undoes it. Without NODES, all
+    are upgraded.
+    """
+    opts = ChangeOptions.of(options)
+    chosen = _chosen(opts.where, server, restart_command)
+
+    async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
+        program = await _program(opts.where, chosen, restart_command)
+        settings = await current_settings(fleet, snapshot, PERSISTENCE)
+        upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
+        check_mixed_versions(snapshot, program)
+        to = program.name or " ".join(program.server) or "the version installed there"
+        count = len(upgrade.members)
+        title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
+        risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
+        risks += (MAY_EVICT,) if without_replica(snapshot, upgrade.members) and not chosen else ()
+        risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
+        has_shoal = any(member.server.startswith("shoal ") for member in upgrade.members)
+        if has_shoal and chosen and not program.name.startswith("shoal "):
+            risks += (LOST_INDEXES,) if SEARCH in await used_features(fleet, snapshot) else ()
+        target = program.name or f"shoal {SHOAL_VERSION}"
+        risks += await changelog_notices(fleet, snapshot, target, is_local=opts.where.local is not None)
+        steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))
+        steps += after_upgrade(snapshot, upgrade.members, program.name)
+        return await build(fleet, snapshot, "upgrade", title, steps, *risks)
+
+    make_change(opts, plan)
+
+
+def _chosen(where: ClusterTarget, server: str | None, restart_command: str | None) -> tuple[str, ...]:
+    """The command that will start the nodes; empty with --restart-command. Raises UsageError."""
+    if restart_command is not None:
+        if server is not None:
+            raise UsageError(
+                "--server is for nodes that ctl starts, --restart-command for others",
+                "Give only one of them.",
+            )
+        return ()
+    if where.local is None:
+        raise UsageError(
+            "ctl did not start these nodes, so it cannot restart them",
+            "Give --restart-command, such as 'ssh $NODE_HOST systemctl restart shoal-node@$NODE_PORT'.",
+        )
+    return next_server(where.local, server)
+
+
+async def _program(
+    where: ClusterTarget, server: tuple[str, ...], restart_command: str | None
+) -> ServerProgram:
+    former = {}
+    if where.local is not None and server:
+        local = where.local
+        former = {str(local.address(node)): node.server or local.server for node in local.nodes}
+    name = await version_of(server) if server else ""
+    return ServerProgram(server, former, restart_command or "", name or "")

@@ -1,0 +1,1 @@
+"""Primaries, replicas and voters: `failover` and `voters`."""

@@ -1,0 +1,75 @@
+"""The records of durable shards, as the nodes report them. See gossip/durable/README.md.
+
+Nodes create and maintain records by themselves, provided that voters are named. So ctl only names voters,
+and waits until the records list the replicas.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from ctl.changes.plan.change import SetVoters
+from ctl.core.plan.engines import KEEPS_RECORDS, is_since
+from ctl.roles.plan.durable import CONFIRMED, POLICY, confirmation, unrecorded_replica
+from ctl.roles.plan.voters import best_voters, voter_steps
+from ctl.snapshot import ClusterSnapshot, Member, NodeView
+
+
+def support_records(nodes: Iterable[NodeView]) -> bool:
+    return all(node.record_state for node in nodes)
+
+
+def lacking_records(snapshot: ClusterSnapshot) -> list[Member]:
+    """The primaries of the durable shards without a record."""
+    return [each for each in snapshot.slot_owners if each.view and each.view.record_state == "missing"]
+
+
+def stranded_replica(snapshot: ClusterSnapshot) -> Member | None:
+    """A replica with a record and keys, preferably in sync, whose primary has no slots, as after a reset."""
+    owners = {each.node_id for each in snapshot.slot_owners}
+    stranded = [
+        (not view.is_in_sync, member)
+        for member in snapshot.members
+        if (view := member.view) and view.record_state == "active" and view.key_count
+        if not member.is_primary and member.line.primary_id not in owners
+    ]
+    return min(stranded, key=lambda each: each[0])[1] if stranded else None
+
+
+def promotion_advice(replica: Member) -> str:
+    return f"ctl cluster call --node {replica.name} CLUSTER FAILOVER FORCE"
+
+
+def awaited_record(snapshot: ClusterSnapshot) -> str | None:
+    """A message about a record that the nodes are about to create or to complete."""
+    is_ready = support_records(snapshot.views) and all(member.healthy for member in snapshot.members)
+    if not (is_ready and snapshot.named_voters):
+        return None
+    for primary in lacking_records(snapshot):
+        if confirmation(primary) == "ok":
+            return f"the shard of {primary.name} has no record yet"
+    return next(filter(None, (unrecorded_replica(snapshot, view) for view in snapshot.views)), None)
+
+
+def after_setting(snapshot: ClusterSnapshot, settings: Mapping[str, str]) -> tuple[SetVoters, ...]:
+    """The step that names voters, if nodes with these directives need them for their records."""
+    is_durable = settings.get(CONFIRMED, "0") != "0" and settings.get(POLICY, "").lower() != "degrade"
+    return _first_voters(snapshot) if is_durable and support_records(snapshot.views) else ()
+
+
+def after_upgrade(
+    snapshot: ClusterSnapshot, upgraded: Iterable[Member], server: str
+) -> tuple[SetVoters, ...]:
+    """The step that names voters, if the last old nodes of a durable cluster change to `server` ("": any)."""
+    old = {each.node_id for each in snapshot.members if not (each.view and each.view.record_state)}
+    if (
+        not old
+        or old - {each.node_id for each in upgraded}
+        or (server and not is_since(server, KEEPS_RECORDS))
+    ):
+        return ()
+    return _first_voters(snapshot) if any(map(confirmation, snapshot.slot_owners)) else ()
+
+
+def _first_voters(snapshot: ClusterSnapshot) -> tuple[SetVoters, ...]:
+    return () if snapshot.voter_set.is_named else voter_steps(snapshot, best_voters(snapshot))

@@ -1,0 +1,1 @@
+"""Directives and commands for all nodes: `set-config` and `call`."""

@@ -1,0 +1,102 @@
+"""`ctl cluster set-config`"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+import click
+
+from ctl.access.execute.default_user import replaced_rules
+from ctl.changes.commands.change import ChangeOptions, build, change_options, make_change
+from ctl.changes.plan.change import Change, Step
+from ctl.changes.plan.step_titles import shown_value
+from ctl.core.commands.passthrough import PassthroughVerb
+from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.read.settings import current_settings, require_accepted
+from ctl.core.execute.read.sharing import can_share
+from ctl.core.render.formatting import plural
+from ctl.errors import UsageError
+from ctl.health.plan.findings.drift import is_shareable
+from ctl.roles.plan.durable import CONFIRMED, POLICY, setting_risks
+from ctl.roles.plan.records import after_setting
+from ctl.settings.plan import (
+    SNAPSHOT_PATH,
+    memory_risks,
+    pairs_of,
+    plan_set_config,
+    require_separate_files,
+    risks_of,
+    with_masterauth,
+)
+from ctl.slots.plan.one_shard import ONE_SHARD, turning_off
+from ctl.snapshot import ClusterSnapshot
+from ctl.text import listed
+
+
+@click.command("set-config", cls=PassthroughVerb, example="ctl cluster set-config maxmemory 2gb")
+@click.argument("args", nargs=-1, required=True, metavar="NAME VALUE...", type=click.UNPROCESSED)
+@click.option("--stdin", "reads", is_flag=True, help="Read the last value from standard input.")
+@click.option("--no-rewrite", is_flag=True, help="Save nothing: the change lasts until the nodes restart.")
+@change_options
+def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any) -> None:
+    """Set directives on all nodes, or on none.
+
+    Every node has to accept every value. If one refuses, the others get their old values back. The nodes save
+    the change unless --no-rewrite is given. In a cluster of Shoal nodes, one that is down gets it when it
+    returns, and the configuration files may be read-only.
+
+    To change a password, use rotate-password: requirepass locks out clients that do not have the new one yet.
+    Other users can see a command's arguments, so give a first password by --stdin. requirepass also sets
+    masterauth, with which replicas log in, unless they have a masteruser of their own.
+    """
+    given = pairs_of((*args, _typed(args[-1])) if reads else args)
+
+    async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
+        users = await current_settings(fleet, snapshot, ["masteruser"]) if "requirepass" in given else {}
+        values = with_masterauth(given, users)
+        current = await current_settings(fleet, snapshot, list(values))
+        replaced = await replaced_rules(fleet, snapshot, current, values)
+        is_shared = not no_rewrite and all(map(is_shareable, values)) and await can_share(fleet, snapshot)
+        steps: tuple[Step, ...] = plan_set_config(
+            snapshot,
+            values,
+            current,
+            rewrite=not no_rewrite,
+            replaces_passwords=bool(replaced),
+            is_shared=is_shared,
+        )
+        if values.keys() & SNAPSHOT_PATH:
+            require_separate_files(snapshot, values, await current_settings(fleet, snapshot, SNAPSHOT_PATH))
+        if steps:
+            await require_accepted(fleet, snapshot, values)
+        risks = risks_of(replaced, values.get("requirepass", "")) + memory_risks(snapshot, values)
+        risks += turning_off(snapshot, values.get(ONE_SHARD, ""))
+        if silent := [member.name for member in snapshot.members if not member.reachable]:
+            risks += (f"{listed(silent, 'does')} not answer, and will get the change later.",)
+        if values.keys() & {CONFIRMED, POLICY}:
+            before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
+            naming = after_setting(snapshot, before | values)
+            steps += naming
+            if steps:
+                risks += (
+                    *setting_risks(
+                        snapshot, before | values, has_voters=bool(naming or snapshot.named_voters)
+                    ),
+                )
+        shown = ", ".join(f"{name} {shown_value(name, value)}" for name, value in values.items())
+        title = f"all nodes already have {shown}"
+        if steps:
+            title = f"set {shown} on {plural(len(snapshot.members) - len(silent), 'node')}"
+        return await build(fleet, snapshot, "set-config", title, steps, *risks)
+
+    make_change(ChangeOptions.of(options), plan)
+
+
+def _typed(name: str) -> str:
+    """Reads the directive's value from standard input, with a prompt on a terminal."""
+    if sys.stdin.isatty():
+        return str(click.prompt(f"Value of {name}", hide_input=True, err=True))
+    if not (line := sys.stdin.readline()):
+        raise UsageError(f"standard input is empty, so {name} has no value", "Give '' for an empty value.")
+    return line.rstrip("\r\n")

@@ -1,0 +1,1 @@
+"""Slot moves: `reshard` and `rebalance`."""
