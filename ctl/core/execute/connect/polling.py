@@ -1,0 +1,40 @@
+"""ctl's one way to wait for a condition:
+
+async for _ in Polling(timeout_s):
+    if await is_done():
+        return
+raise CtlError("it did not finish in time")
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Self
+
+import trio
+
+PAUSE_MIN_S, PAUSE_MAX_S = 0.01, 0.2
+
+
+class Polling:
+    """Yields at once, then after each pause, and for the last time when `timeout_s` has passed.
+
+    Without `every_s`, a pause is a tenth of the time so far: a short wait ends soon, and a long one costs
+    the nodes little. The timeout does not interrupt the loop's body.
+    """
+
+    def __init__(self, timeout_s: float = math.inf, *, every_s: float | None = None) -> None:
+        self._began_s, self._every_s, self._has_begun = trio.current_time(), every_s, False
+        self._deadline_s = self._began_s + timeout_s
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> None:
+        now_s = trio.current_time()
+        if self._has_begun:
+            if now_s >= self._deadline_s:
+                raise StopAsyncIteration
+            pause_s = self._every_s or min(max((now_s - self._began_s) / 10, PAUSE_MIN_S), PAUSE_MAX_S)
+            await trio.sleep_until(min(now_s + pause_s, self._deadline_s))
+        self._has_begun = True
