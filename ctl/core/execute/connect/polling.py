@@ -9,6 +9,7 @@ raise CtlError("it did not finish in time")
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from typing import Self
 
 import trio
@@ -31,10 +32,21 @@ class Polling:
         return self
 
     async def __anext__(self) -> None:
-        now_s = trio.current_time()
-        if self._has_begun:
-            if now_s >= self._deadline_s:
-                raise StopAsyncIteration
-            pause_s = self._every_s or min(max((now_s - self._began_s) / 10, PAUSE_MIN_S), PAUSE_MAX_S)
-            await trio.sleep_until(min(now_s + pause_s, self._deadline_s))
+        if self._has_begun and not await self.pause():
+            raise StopAsyncIteration
         self._has_begun = True
+
+    async def pause(self) -> bool:
+        """Sleeps until the next attempt, for retries outside `async for`. False, at once, if time is up."""
+        if (now_s := trio.current_time()) >= self._deadline_s:
+            return False
+        pause_s = self._every_s or min(max((now_s - self._began_s) / 10, PAUSE_MIN_S), PAUSE_MAX_S)
+        await trio.sleep_until(min(now_s + pause_s, self._deadline_s))
+        return True
+
+    async def until(self, condition: Callable[[], object]) -> bool:
+        """Returns whether `condition` became true in time."""
+        async for _ in self:
+            if condition():
+                return True
+        return False

@@ -31,3 +31,17 @@ async def test_an_attempt_that_outlasts_the_timeout_is_the_last(autojump_clock: 
     async for _ in Polling(1):
         await trio.sleep(5)
     assert trio.current_time() == 5
+
+
+async def test_a_pause_is_refused_once_the_time_is_up(autojump_clock: object) -> None:
+    polling = Polling(1.5, every_s=1)
+    pauses = [(await polling.pause(), trio.current_time()) for _ in range(3)]
+    assert pauses == [(True, 1), (True, 1.5), (False, 1.5)]
+
+
+@pytest.mark.parametrize(("true_at_s", "outcome"), [(0, (True, 0)), (2, (True, 2)), (3, (False, 2))])
+async def test_until_says_whether_the_condition_came_true_in_time(
+    autojump_clock: object, true_at_s: int, outcome: tuple[bool, int]
+) -> None:
+    is_met = await Polling(2, every_s=1).until(lambda: trio.current_time() >= true_at_s)
+    assert (is_met, trio.current_time()) == outcome
