@@ -37,7 +37,7 @@ from waiting import wait_until
 
 pytestmark = pytest.mark.needs("kubernetes/helm")
 
-RELEASED = ROOT / "tests" / "fixtures" / "kubernetes" / "e2f0ad68"
+RELEASED = ROOT / "tests" / "fixtures" / "kubernetes" / "7ad9cb01"
 WORKLOADS = ("StatefulSet", "Deployment", "Job", "CronJob")
 PLACEMENT = {
     "imagePullSecrets": [{"name": "registry"}],
@@ -234,30 +234,22 @@ def namespace(api_server: Path) -> Namespace:
     return made
 
 
-def test_kubectl_upgrades_the_last_release(namespace: Namespace, tmp_path: Path) -> None:
-    """Of the fields that cannot change, only the volumes' sizes differ."""
+def test_kubectl_upgrades_the_last_release(namespace: Namespace) -> None:
     namespace.kubectl("apply", "-f", RELEASED)
-    for file in SHIPPED.iterdir():
-        text = file.read_text().replace("storage: 8Gi", "storage: 2Gi")
-        (tmp_path / file.name).write_text(text.replace("storage: 60Gi", "storage: 20Gi"))
-    assert "statefulset.apps/shoal configured" in namespace.kubectl("apply", "-f", tmp_path)
-    assert "Forbidden" in namespace.kubectl("apply", "-f", SHIPPED / "shoal.yaml", fails=True)
-    namespace.kubectl("delete", "statefulset/shoal")  # --cascade=orphan would wait for a controller
-    namespace.kubectl("apply", "-f", SHIPPED / "shoal.yaml")
-    assert volume_bytes(namespace.get("statefulset/shoal")) == 8 << 30
+    assert "statefulset.apps/shoal configured" in namespace.kubectl("apply", "-f", SHIPPED)
 
 
 def test_helm_adopts_the_last_release_and_never_deletes_the_backups(namespace: Namespace) -> None:
     namespace.kubectl("apply", "-f", RELEASED)
     before = namespace.get("statefulset/shoal")
-    values = "passwordSecret=shoal,backups.mode=scheduled,backups.storage=20Gi"
+    values = "passwordSecret=shoal,backups.mode=scheduled,backups.storage=60Gi"
     adopt = ("install", "shoal", CHART, "--take-ownership", "--server-side=false", "--set")
-    assert "--set storage=2Gi" in namespace.helm(*adopt, values, fails=True)
-    namespace.helm(*adopt, f"{values},storage=2Gi")
+    assert "--set storage=8Gi" in namespace.helm(*adopt, f"{values},storage=2Gi", fails=True)
+    namespace.helm(*adopt, values)
     after = namespace.get("statefulset/shoal")
     assert after["metadata"]["uid"] == before["metadata"]["uid"]
     assert container(after)["command"] == ["start-pod"]
-    namespace.upgrade(f"{values},storage=2Gi,image=shoal:next,shards=4")
+    namespace.upgrade(f"{values},image=shoal:next,shards=4")
     namespace.helm("uninstall", "shoal")
     left = namespace.kubectl("get", "statefulsets,cronjobs,secrets,pvc", "--output=name")
     assert left.split() == ["secret/shoal", "persistentvolumeclaim/shoal-backups"]

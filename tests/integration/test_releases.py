@@ -1,4 +1,4 @@
-"""Modules and scripts of earlier releases give the same replies, and their changes are not lost."""
+"""Modules and scripts of the last release give the same replies, and their changes are not lost."""
 
 from __future__ import annotations
 
@@ -38,8 +38,7 @@ def test_its_session_reaches_the_replica_and_the_append_only_file(
     wait_until(lambda: b"master_link_status:up" in replica.call("INFO", "replication"), "the replica is up")
 
     for line, reply in recorded(release / "session.txt"):
-        args = [(release / arg[1:]).read_text() if arg[0] == "@" else arg for arg in shlex.split(line)]
-        assert str(_text(client.call(*args))) == reply, line
+        assert str(_text(client.call(*shlex.split(line)))) == reply, line
 
     digest = client.call("DEBUG", "DIGEST")
     assert client.call("WAIT", 1, 0) == 1

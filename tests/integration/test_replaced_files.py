@@ -26,7 +26,7 @@ def test_every_feature_can_be_used_for_the_first_time(copy_starter, tmp_path):
     wait_until(lambda: b"cluster_state:ok" in client.call("CLUSTER", "INFO"))
     for request in (CREATE, *USES):
         assert not isinstance(reply := client.call(*request.split()), Exception), (request, reply)
-    assert client.call("MODULE", "LOAD", str(RELEASES[0] / "modules/shop.py")) == b"OK"
+    assert client.call("MODULE", "LOAD", str(RELEASES[0] / "modules/stock.py")) == b"OK"
 
 
 def test_a_replica_takes_its_first_index_and_saves_it(copy_starter, starter, tmp_path):

@@ -1,32 +1,38 @@
-"""The public Python names of a source tree, with their signatures.
+"""The Python names that the manual shows, with their signatures in a source tree.
 
     python tests/support/python_api.py TREE > python.json
 
 It reads .py and .pyi files and imports nothing, so a release need not be built. The result is a graph. Its
 nodes are modules and classes. Each member has its parameters, if it is callable, and the class that its
-annotation leads to: `"read": "(key slot=) node.values.Hash"`. Two graphs are compared along their paths, so a
-class may move or change its name.
+annotation leads to: `"read": "(key) node.modules.values.Hash"`. Two graphs are compared along their paths,
+so a class may move or change its name.
 """
 
 from __future__ import annotations
 
 import ast
 import json
-import re
 import sys
 from collections import deque
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 Graph = dict[str, dict[str, str]]
 
 _ENTRY_POINTS = ("node.modules.api", "shoal.testing", "shoal.pytest_plugin")
-_VALUES = {"Array": "arrays", "Hash": "hashes", "List": "lists", "Set": "sets", "Stream": "streams"}
-_VALUES |= {"Vectors": "vectors", "Zset": "zsets"}
 _PROTOCOLS = {"__len__", "__iter__", "__contains__", "__getitem__", "__enter__", "__exit__", "__call__"}
-# The graph ends at the components of a simulated node's core, and at the dispatcher's table of commands.
-_PRIVATE = re.compile(r"gossip\.(?!testing|core|member|settings|slots|state)|node\.\w+\.(command|registry)$")
+# The manual refers to these files for their classes' members. Of other classes it shows only a few.
+_PUBLIC_MODULES = ("node.modules.values", "shoal.testing")
+_SHOWN = {
+    "ModuleCall": "changed db limits now_ms peek read remove reply rewrite slot",
+    "ModuleDatabase": "clear_deadline deadline put set_deadline update",
+    "Commands": "call reply",
+    "Encoder": "map null",
+    "EventClass": "GENERIC HASH LIST SET STREAM STRING ZSET",
+    "Route": "ANYWHERE HERE",
+}
+_FOR_ANNOTATIONS = {"ModuleCall", "Commands", "Server", "Setup"}  # programs never construct them
 _FUNCTION = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -42,10 +48,8 @@ class Tree:
         self._root = root
         self._scopes: dict[str, dict[str, ast.AST]] = {}
         self.graph: Graph = {}
-        simulator = [f"gossip.testing.{path.stem}" for path in sorted(root.glob("gossip/testing/[a-z]*.py"))]
-        modules = [name for name in (*_ENTRY_POINTS, *simulator) if self._scope(name)]
-        self.graph[""] = {name: name for name in modules}
-        for name in modules:
+        self.graph[""] = {name: name for name in _ENTRY_POINTS}
+        for name in _ENTRY_POINTS:
             self._add(name, self._exports(name))
 
     def _scope(self, module: str) -> dict[str, ast.AST]:
@@ -66,14 +70,9 @@ class Tree:
 
     def _exports(self, module: str) -> dict[str, Definition]:
         scope = self._scope(module)
-        own = [name for name, node in scope.items() if not isinstance(node, ast.ImportFrom)]
-        names = ast.literal_eval(scope["__all__"]) if "__all__" in scope else own
-        found = {name: self._find(module, name) for name in names}
-        if module == "node.modules.api":  # `call.read` returned these before the API exported them
-            for name, kind in _VALUES.items():
-                for home in (f"node.engine.{kind}.object", f"node.values.{kind}"):
-                    found[name] = found.get(name) or self._find(home, name)
-        return {name: each for name, each in found.items() if each}
+        fixtures = [name for name in scope if name.startswith("shoal_")]
+        names = ast.literal_eval(scope["__all__"]) if "__all__" in scope else fixtures
+        return {name: each for name in names if (each := self._find(module, name))}
 
     def _class_in(self, module: str, expression: ast.AST | None) -> Definition | None:
         """The first class of the tree that an annotation names, or that an expression calls."""
@@ -110,16 +109,25 @@ class Tree:
                 kind = Definition(module, node)
                 constructor = self._members(kind).get("__init__")
                 signature = _parameters(constructor.node) if constructor else _fields(node)
+                signature *= node.name not in _FOR_ANNOTATIONS
             elif isinstance(node, _FUNCTION):
                 kind, signature = self._class_in(module, node.returns), _parameters(node)
             else:
                 kind, signature = self._class_in(module, node), ""
-            if kind and _PRIVATE.match(kind.module):
-                kind = None
-            target = f"{kind.module}.{kind.node.name}" if kind else ""
+            shown = self._shown(kind) if kind else {}
+            target = f"{kind.module}.{kind.node.name}" if shown else ""
             described[member] = f"{signature} {target}".strip()
             if target not in self.graph:
-                self._add(target, self._members(kind))
+                self._add(target, shown)
+
+    def _shown(self, kind: Definition) -> dict[str, Definition]:
+        listed = _SHOWN.get(kind.node.name, "").split()
+        listed += _PROTOCOLS if kind.module.startswith(_PUBLIC_MODULES) else ()
+        return {
+            name: each
+            for name, each in self._members(kind).items()
+            if name in listed or each.module.startswith(_PUBLIC_MODULES)
+        }
 
 
 def _bindings(body: list[ast.stmt]) -> Iterator[tuple[str, ast.AST]]:
@@ -195,23 +203,21 @@ def accepts(old: str, new: str) -> bool:
     )
 
 
-def differences(old: Graph, new: Graph, internal: Container[str] = ()) -> Iterator[str]:
-    """What `new` lacks or no longer accepts, except `internal` classes and members: `Class`, `Class.name`."""
+def differences(old: Graph, new: Graph) -> Iterator[str]:
+    """What `new` lacks or no longer accepts."""
     waiting, seen = deque([("", "", "")]), set()
     while waiting:
         path, before, now = waiting.popleft()
         title = before.rpartition(".")[2]
-        if (before, now) in seen or title in internal:
+        if (before, now) in seen:
             continue
         seen.add((before, now))
         for name, described in old[before].items():
-            if f"{title}.{name}" in internal:
-                continue
             if name not in new[now]:
                 yield f"{title}.{name} is missing: {path}{name}"
                 continue
             (signature, kind), (new_signature, new_kind) = _split(described), _split(new[now][name])
-            if not accepts(signature, new_signature) and f"{title}.{name}()" not in internal:
+            if not accepts(signature, new_signature):
                 yield f"{title}.{name} was {signature!r}, is {new_signature!r}: {path}{name}"
             if kind and new_kind:
                 waiting.append((f"{path}{name}.", kind, new_kind))

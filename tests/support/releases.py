@@ -45,10 +45,10 @@ def json_fields(document: Any, path: str = "") -> Iterator[str]:
 
 
 def verbs(command: click.Command, path: str = "ctl") -> Iterator[tuple[str, list[str]]]:
-    """Each verb with its flags, their choices and their environment variables."""
+    """Each verb with the flags that its help shows, their choices and their environment variables."""
     args: list[str] = []
     for option in command.params:
-        if isinstance(option, click.Option):
+        if isinstance(option, click.Option) and not option.hidden:
             args += option.opts + option.secondary_opts + ([f"${option.envvar}"] if option.envvar else [])
         if isinstance(option.type, click.Choice):
             args += [f"{option.opts[-1]}={choice}" for choice in option.type.choices]

@@ -1,4 +1,4 @@
-"""Command lines that were written for earlier releases of ctl still work."""
+"""Command lines that were written for the last release of ctl still work."""
 
 from __future__ import annotations
 
