@@ -36,7 +36,7 @@ from node.client.client import Client
 from node.client.lines import client_line
 from node.client.modes import Kind
 from node.config.file import COMMAND_LINE, ConfigFileError, ConfigLine
-from node.config.rewrite import read_text, replace_file
+from node.config.rewrite import read_text, write_text
 from node.config.table import ACL_PUBSUB_DEFAULT, ACLFILE, ACLLOG_MAX_LEN, REQUIREPASS
 from node.context import NodeContext
 from node.observe.info import Item, Sources
@@ -389,7 +389,7 @@ class Acl(Logins):
             raise CommandError(_NO_FILE)
         try:
             path = self._config.resolve(self._config[ACLFILE])
-            replace_file(path, saved_text(read_text(path), self.sorted_users()))
+            write_text(path, saved_text(read_text(path), self.sorted_users()))
         except OSError as failed:
             self._log.warning(f"Writing ACL file for ACL SAVE: {failed.strerror}")
             raise CommandError(_NOT_SAVED) from None

@@ -14,7 +14,7 @@ from node.base.errors import CommandError
 from node.base.folder import Folder
 from node.config.directive import ConfigError, Directive, FileLine
 from node.config.lines import FILE_ONLY
-from node.config.rewrite import read_text, replace_file, rewritten
+from node.config.rewrite import read_text, rewritten, write_text
 from node.config.table import (
     BY_NAME,
     CLUSTER_BUS_PORT_PROTECTED_MODE,
@@ -235,7 +235,7 @@ class Config:
         if self._folder and self._folder.has_moved and self.path.startswith(self._given_dir + os.sep):
             raise CommandError(b"ERR Rewriting config file: it has been moved with its directory")
         try:
-            replace_file(self.path, self.rewritten(read_text(self.path), everything=everything))
+            write_text(self.path, self.rewritten(read_text(self.path), everything=everything))
         except OSError as error:
             self.warn(f"CONFIG REWRITE failed: {error.strerror}")
             raise CommandError(f"ERR Rewriting config file: {error.strerror}".encode()) from error

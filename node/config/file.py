@@ -22,7 +22,7 @@ from node.config.checks import existing_databases
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.lines import FILE_ONLY, split_line
-from node.config.rewrite import SIGNATURE, read_text, replace_file
+from node.config.rewrite import SIGNATURE, read_text, write_text
 from node.config.table import (
     BUS_PORT_OFFSET,
     BY_NAME,
@@ -335,7 +335,7 @@ def remove_left_over(startup: StartupConfig, warn: Callable[[str], None]) -> Non
         warn(f"Ignoring '{_text(line.text)}' in {line.source}: a temporary state that CONFIG REWRITE saved")
         try:
             lines = read_text(line.source).split(b"\n")
-            replace_file(line.source, b"\n".join(each for each in lines if each.strip() != line.text))
+            write_text(line.source, b"\n".join(each for each in lines if each.strip() != line.text))
         except OSError as error:
             warn(f"Cannot remove that line: {error.strerror}")
 

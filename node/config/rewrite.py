@@ -11,9 +11,9 @@ from __future__ import annotations
 import errno
 import os
 import re
-import tempfile
 from collections.abc import Callable, Iterable, Sequence
 
+from node.base.files import replace_file
 from node.base.text_files import TextError, decoded
 from node.config.directive import ConfigError, FileLine
 from node.config.lines import split_line
@@ -128,38 +128,6 @@ def read_text(path: str) -> bytes:
         return b""
 
 
-def replace_file(path: str, text: bytes) -> None:
-    """Replace a file atomically: readers see the old or the new one, even after a crash. Raises OSError.
-
-    If `path` is a symbolic link, its target is replaced.
-    """
-    path = os.path.realpath(path)
-    directory = os.path.dirname(os.path.abspath(path))
-    descriptor, temporary = tempfile.mkstemp(prefix=os.path.basename(path) + ".", dir=directory)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(text)
-            file.flush()
-            os.fchmod(descriptor, _mode(path))
-            os.fsync(descriptor)
-        os.rename(temporary, path)
-    except BaseException:
-        os.unlink(temporary)
-        raise
-    _sync_directory(directory)
-
-
-def _mode(path: str) -> int:
-    """The mode of the file being replaced. A new file is owner-only, because it may hold passwords."""
-    try:
-        return os.stat(path).st_mode & 0o777
-    except FileNotFoundError:
-        return 0o600
-
-
-def _sync_directory(path: str) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+def write_text(path: str, text: bytes) -> None:
+    """Replaces a file, or the target of a symbolic link. Raises OSError."""
+    replace_file(os.path.realpath(path), text)

@@ -14,10 +14,10 @@ Source: redis.conf's chapter on append-only mode; the layout is that of Redis 7.
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from node.base.files import replacing
 from node.base.integers import parse_integer
 from node.base.quoting import quote
 from node.base.tokens import split_args
@@ -181,18 +181,8 @@ def write(path: str, manifest: Manifest) -> None:
     """Replaces the manifest at `path`; the rename is durable once the directory is synced. Raises
     ManifestError, leaving the old manifest in place.
     """
-    directory, name = os.path.split(path)
-    temporary = os.path.join(directory, f"temp-{name}")
     try:
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_TRUNC | os.O_CREAT | os.O_CLOEXEC, 0o644)
-        try:
-            with open(descriptor, "wb", closefd=False) as file:
-                file.write(manifest.dump())
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
-        os.rename(temporary, path)
-    except OSError as failed:
-        with suppress(OSError):
-            os.unlink(temporary)
-        raise ManifestError(f"Can't write the AOF manifest file {path}: {failed.strerror}") from failed
+        with replacing(path, mode=0o644, syncs_name=False) as file:
+            file.write(manifest.dump())
+    except OSError as error:
+        raise ManifestError(f"Can't write the AOF manifest file {path}: {error.strerror}") from error

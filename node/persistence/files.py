@@ -1,4 +1,4 @@
-"""Atomic file replacement: write a temporary file, sync it, rename it, and sync the directory.
+"""Replaces a snapshot in two steps: write a temporary file and sync it; rename it and sync the directory.
 
 A crash at any moment leaves the old version or the new one. `write` does the first half, and removes its
 file on a disk error; `publish` does the second half.
@@ -18,6 +18,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 
+from node.base.files import sync_directory
 from node.base.folder import AnyPath
 from node.base.platform import release_cache, sync_data
 
@@ -119,15 +120,6 @@ def keep_aside(path: str) -> str:
             shutil.copyfile(path, kept)
         return kept
     raise AssertionError("numbers do not end")
-
-
-def sync_directory(path: str) -> None:
-    """Syncs a directory's entries to disk. Raises OSError."""
-    descriptor = os.open(path or ".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def temporary_name(path: str) -> str:

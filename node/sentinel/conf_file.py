@@ -11,7 +11,7 @@ from gossip.sentinel.conf import ConfError, Environment, read, written
 from node.base.quoting import quote
 from node.config.config import Config
 from node.config.file import ConfigFileError, ConfigLine
-from node.config.rewrite import read_text, replace_file
+from node.config.rewrite import read_text, write_text
 from node.config.table import DIR, SAVE
 from node.sentinel.hosts import resolve
 
@@ -55,7 +55,7 @@ class ConfFile:
     def save(self) -> None:
         """Rewrites the file; it is on disk when this returns. Raises OSError."""
         path = self._config.path
-        replace_file(path, self._config.rewritten(read_text(path)))
+        write_text(path, self._config.rewritten(read_text(path)))
 
 
 def _line(args: Sequence[str]) -> bytes:

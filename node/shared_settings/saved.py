@@ -9,7 +9,7 @@ from contextlib import suppress
 from node.base.folder import Folder, PathIn
 from node.config.config import Config
 from node.config.directive import ConfigError
-from node.config.rewrite import replace_file
+from node.config.rewrite import write_text
 from node.config.table import CLUSTER_CONFIG_FILE
 from node.shared_settings.directives import shareable
 from node.shared_settings.entries import DIRECTIVE, Entries, from_json, parts_of
@@ -61,7 +61,7 @@ class SavedSettings:
         """Raises OSError."""
         if self.entries:
             document = {"entries": self.entries, "held": self.held, "pending": self.pending}
-            replace_file(os.fspath(self.path), json.dumps(document).encode())
+            write_text(os.fspath(self.path), json.dumps(document).encode())
         elif os.path.exists(self.path):
             os.unlink(self.path)
 

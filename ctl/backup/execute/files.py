@@ -18,7 +18,6 @@ import os
 import re
 import secrets
 import shutil
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -35,6 +34,7 @@ from ctl.backup.plan.backup import (
 )
 from ctl.core.execute.keys.rdb import READ_BYTES
 from ctl.errors import CtlError, UsageError
+from node.base.files import PRIVATE, replacing, sync_directory
 
 _MANIFEST_BYTES_MAX = 64 << 20
 _partial = re.compile(r"\..+\.partial-[0-9a-f]{8}").fullmatch
@@ -176,29 +176,10 @@ def write_atomically(path: Path, data: bytes) -> None:
 
     Root gives it to the directory's owner, whose scheduled runs must read it.
     """
-    descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-    temporary = Path(name)
-    try:
-        with open(descriptor, "wb") as file:
-            if os.geteuid() == 0:
-                with suppress(OSError):  # a container or a file system may forbid it
-                    os.fchown(descriptor, path.parent.stat().st_uid, -1)
-            file.write(data)
-            file.flush()
-            os.fsync(descriptor)
-        temporary.rename(path)
-    except OSError:
-        temporary.unlink(missing_ok=True)
-        raise
-    sync_directory(path.parent)
-
-
-def sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    with replacing(path, mode=PRIVATE) as file:
+        with suppress(OSError):  # only root can, and a container or a file system may forbid it
+            os.fchown(file.fileno(), path.parent.stat().st_uid, -1)
+        file.write(data)
 
 
 def read_manifest(directory: Path) -> Manifest:

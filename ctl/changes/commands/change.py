@@ -7,6 +7,7 @@ import os
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 
@@ -61,6 +62,7 @@ from ctl.slots.plan.one_shard import require_slots_stay
 from ctl.slots.plan.progress import ChangeEvent, MoveProgress, OnChangeEvent
 from ctl.slots.plan.unsharded import require_able_holders
 from ctl.snapshot import FEW_NODES, ClusterSnapshot
+from node.base.files import PRIVATE, replace_file
 
 NEW_PASSWORD = "SHOAL_NEW_PASSWORD"  # not stored in plans, so `apply`, `resume` and `rollback` may need it
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
@@ -287,15 +289,15 @@ def write_plan(path: Path, change: Change) -> None:
 
     A device, a pipe or a link, such as /dev/stdout, is written through instead of being replaced.
     """
+    data = (json.dumps(to_json(change), indent=1) + "\n").encode()
     try:
-        is_replaced = not path.is_symlink() and (path.is_file() or not path.exists())
-        written = path.with_name(path.name + ".tmp") if is_replaced else path
-        with open(os.open(written, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-            if written.is_file():
-                os.fchmod(file.fileno(), 0o600)
-            file.write(json.dumps(to_json(change), indent=1) + "\n")
-        if is_replaced:
-            written.replace(path)
+        if path.is_symlink() or (path.exists() and not path.is_file()):
+            with open(path, "wb", opener=partial(os.open, mode=PRIVATE)) as file:
+                if path.is_file():
+                    os.fchmod(file.fileno(), PRIVATE)
+                file.write(data)
+        else:
+            replace_file(path, data, mode=PRIVATE)
     except OSError as error:
         raise CtlError(f"cannot write {path}: {error.strerror}", "Nothing was done.") from error
 

@@ -35,6 +35,7 @@ from ctl.errors import CtlError
 from ctl.importing.plan import History
 from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import DataSource
+from node.base.files import replacing
 from node.formats.batches.keys import KeyBatch
 from node.formats.batches.names import NameTable
 
@@ -210,12 +211,10 @@ class ImportJournal:
 
     def _replace(self, path: Path, records: Iterable[object]) -> None:
         """The file is private, because the name of a key may be a secret."""
-        draft = path.with_suffix(".draft")
         with accessing(self._directory):
             self._directory.mkdir(parents=True, exist_ok=True)
-            with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            with replacing(path) as file:
                 file.writelines(map(msgpack.packb, records))
-            draft.replace(path)
 
     def _append(self, record: bytes) -> None:
         with accessing(self._directory), self.path.open("ab") as file:

@@ -27,12 +27,14 @@ from ctl.local.execute.node_files import (
     included_text,
     nodes_file,
     parse_directives,
+    put,
     read_directives,
     users_file,
     working_directory,
 )
 from ctl.local.execute.proxy_port import ports_for_copy
 from ctl.local.plan.new_ids import new_id, own_id, renew
+from node.base.files import replacing
 
 ADOPTED_USERS = "adopted.acl"
 SUFFIX = ".adopted"
@@ -148,10 +150,7 @@ def _with_own_users(cluster: LocalCluster, node: LocalNode, text: str) -> str:
     users = users_file(home, _directives(cluster, node))
     if users is None or users.resolve().is_relative_to(cluster.directory.resolve()) or not users.exists():
         return text
-    try:
-        _written(home / ADOPTED_USERS, _read(users))
-    except OSError as error:
-        raise CtlError(f"cannot write {error.filename}: {error.strerror}") from error
+    put(home / ADOPTED_USERS, _read(users))
     return re.sub(r"(?im)^ *aclfile .*\n", "", text) + f"aclfile {ADOPTED_USERS}\n"  # after any include
 
 
@@ -228,29 +227,15 @@ def _replace_all(written: Iterable[tuple[Path, str]]) -> None:
 
     Raises CtlError. If there is not enough disk space for all files, none is changed.
     """
-    fresh: list[tuple[Path, Path]] = []
     try:
-        for path, text in written:
-            beside = path.with_name(path.name + SUFFIX)
-            fresh.append((beside, path))
-            shutil.copystat(path, _written(beside, text))
-            with suppress(OSError):  # only root can, and must not take the file from a service's user
-                os.chown(beside, path.stat().st_uid, path.stat().st_gid)
-        for beside, path in fresh:
-            beside.replace(path)
+        with ExitStack() as stack:
+            for path, text in written:
+                file = stack.enter_context(replacing(path))
+                file.write(text.encode())
+                file.flush()
+                os.utime(file.fileno(), (path.stat().st_atime, path.stat().st_mtime))
     except OSError as error:
-        for beside, _ in fresh:
-            with suppress(OSError):
-                beside.unlink(missing_ok=True)
-        raise CtlError(f"cannot write {error.filename}: {error.strerror}") from error
-
-
-def _written(path: Path, text: str) -> Path:
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", newline="") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    return path
+        raise CtlError(f"cannot write {path}: {error.strerror}") from error
 
 
 def _check_directories(old: LocalCluster, new: LocalCluster) -> None:

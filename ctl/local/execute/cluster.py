@@ -53,6 +53,7 @@ from ctl.local.plan.log_lines import parse_line
 from ctl.node_names import Identity, matching
 from ctl.snapshot import FEW_NODES, Address, Expected, parse_info
 from ctl.text import listed
+from node.base.files import PRIVATE, replace_file
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
 STATE_FILE = "cluster.json"
@@ -422,13 +423,8 @@ def save(cluster: LocalCluster) -> None:
         ],
     }
     path = cluster.directory / STATE_FILE
-    temporary = path.with_suffix(".tmp")
     try:
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-            file.write(json.dumps(record, indent=1) + "\n")
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.rename(path)
+        replace_file(path, (json.dumps(record, indent=1) + "\n").encode(), mode=PRIVATE)
     except OSError as error:
         raise _cannot("write", str(path), error) from error
 
@@ -487,11 +483,9 @@ def write_conf(cluster: LocalCluster, node: LocalNode, text: str) -> None:
     """
     try:
         cluster.node_directory(node).mkdir(mode=0o750, exist_ok=True)
-        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
-        with open(os.open(cluster.conf_path(node), flags, 0o600), "w") as file:
-            file.write(text)
+        replace_file(cluster.conf_path(node), os.fsencode(text), mode=PRIVATE)
     except OSError as error:
-        raise _cannot("make", error.filename or str(cluster.conf_path(node)), error) from error
+        raise _cannot("make", str(cluster.conf_path(node)), error) from error
 
 
 def require_original(cluster: LocalCluster) -> None:
@@ -685,8 +679,8 @@ def remove(cluster: LocalCluster) -> None:
         shutil.rmtree(cluster.directory / JOURNALS, ignore_errors=True)
         for bundle in (cluster.directory / AUTHORITIES, *cluster.directory.glob(f"plan-*-{AUTHORITIES}")):
             bundle.unlink(missing_ok=True)
-        (cluster.directory / STATE_FILE).unlink(missing_ok=True)
-        (cluster.directory / STATE_FILE).with_suffix(".tmp").unlink(missing_ok=True)
+        for record in (cluster.directory / STATE_FILE, *cluster.directory.glob(f".{STATE_FILE}.*.tmp")):
+            record.unlink(missing_ok=True)
         if cluster.made_directory:
             # If the directory is not empty, it holds files that are not ours, and they stay.
             with suppress(OSError):

@@ -15,6 +15,7 @@ from ctl.local.execute.node_conf import ZONE, Directive, quoted, render, shifted
 from ctl.local.execute.node_files import (
     included_text,
     parse_directives,
+    put,
     read_directives,
     read_text,
     remove_tree,
@@ -123,17 +124,9 @@ def copy_users(cluster: LocalCluster, home: Path, without: Sequence[str]) -> Non
     if (users := _own_users(cluster.conf_path(pattern(cluster)))) is None:
         return
     path, name = users
-    try:
-        lines = [
-            line
-            for line in path.read_text().splitlines()
-            if line.split()[1:2] not in [[user] for user in without]
-        ]
-        target = home / name
-        target.touch(mode=0o600)
-        target.write_text("\n".join([*lines, ""]))
-    except OSError as error:
-        raise CtlError(f"cannot copy {path}: {error.strerror}") from error
+    skipped = [[user] for user in without]
+    lines = [line for line in read_text(path).split("\n") if line.split()[1:2] not in skipped]
+    put(home / name, "\n".join(lines))
 
 
 async def end_node(cluster: LocalCluster, port: int, *, remove: bool) -> LocalCluster:

@@ -20,6 +20,7 @@ from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.local.execute.node_conf import Directive, unquoted
 from ctl.snapshot import Address
+from node.base.files import replace_file
 from node.base.text_files import TextError, decoded
 from node.resp.client import LinkError, ReplyError
 
@@ -138,13 +139,9 @@ def read_text(path: Path) -> str:
 
 
 def put(path: Path, text: str) -> None:
-    """Atomically replaces an existing file, keeping its permissions. Raises CtlError."""
-    temporary = path.with_name(path.name + ".tmp")
+    """Creates a private file, or replaces one and keeps its permissions. Raises CtlError."""
     try:
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            file.write(os.fsencode(text))
-        temporary.chmod(path.stat().st_mode & 0o777)
-        temporary.replace(path)
+        replace_file(path, os.fsencode(text))
     except OSError as error:
         raise CtlError(f"cannot write {path}: {error.strerror}") from error
 

@@ -16,12 +16,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 
+from node.base.files import sync_directory
 from node.base.folder import Folder, PathIn
 from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, FileType, Manifest, ManifestError
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.errors import AofError
-from node.persistence.files import freed_in_background, reason_of, sync_directory, temporary_numbers
+from node.persistence.files import freed_in_background, reason_of, temporary_numbers
 
 Notice = Callable[[str], None]
 

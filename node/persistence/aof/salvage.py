@@ -16,10 +16,11 @@ from collections.abc import Generator, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, count
 
+from node.base.files import replacing, sync_directory
 from node.formats import aof_manifest as manifests
 from node.formats.aof_manifest import AofFile, Manifest
 from node.formats.aof_scan import AofFormatError, AofScanner, CommandBatch, Request
-from node.persistence.files import keep_aside, sync_directory
+from node.persistence.files import keep_aside
 
 BLOCK_BYTES = 1 << 20
 _command = re.compile(rb"\*\d{1,9}\r\n\$\d{1,10}\r\n")
@@ -72,18 +73,12 @@ def copy_tail(path: str, offset: int, new_path: str) -> None:
 
 def cut(path: str, size_bytes: int) -> str:
     """Cuts the file to `size_bytes`; returns the name under which the original is kept. Raises OSError."""
-    temporary = f"{path}.salvaged"
-    with open(path, "rb") as original, open(temporary, "wb") as good:
+    with open(path, "rb") as original, replacing(path) as good:
         left = size_bytes
         while left and (block := original.read(min(left, BLOCK_BYTES))):
             good.write(block)
             left -= len(block)
-        good.flush()
-        os.fsync(good.fileno())
-    kept = keep_aside(path)
-    os.rename(temporary, path)
-    sync_directory(os.path.dirname(path))
-    return kept
+        return keep_aside(path)
 
 
 def forget(manifest_path: str, manifest: Manifest, files: Sequence[AofFile]) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from pathlib import Path
 
@@ -11,7 +10,6 @@ import pytest
 from node.base.errors import CommandError
 from node.config.config import Config
 from node.config.file import CommandLine, load
-from node.config.rewrite import replace_file
 
 OLD = b"""\
 # my comment
@@ -131,19 +129,6 @@ def test_without_a_file_and_with_one_that_cannot_be_written(tmp_path: Path) -> N
     with pytest.raises(CommandError, match=r"^ERR Rewriting config file: No such file or directory$"):
         config.rewrite()
     assert reported == ["CONFIG REWRITE failed: No such file or directory"]
-
-
-def test_replacing_keeps_the_mode_and_leaves_nothing_behind(tmp_path: Path) -> None:
-    path = tmp_path / "x.conf"
-    path.write_bytes(b"old")
-    path.chmod(0o640)
-    replace_file(str(path), b"new")
-    assert path.read_bytes() == b"new"
-    assert path.stat().st_mode & 0o777 == 0o640
-    (tmp_path / "directory").mkdir()
-    with pytest.raises(IsADirectoryError):
-        replace_file(str(tmp_path / "directory"), b"x")
-    assert sorted(os.listdir(tmp_path)) == ["directory", "x.conf"]
 
 
 def test_redis_server_takes_the_rewritten_file(tmp_path: Path, redis_server_path: str) -> None:

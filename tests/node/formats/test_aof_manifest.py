@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -84,12 +87,12 @@ def test_a_rewrite_keeps_the_increment_that_is_being_written() -> None:
     assert parse(after.without_history().dump()).history == ()
 
 
-def test_a_manifest_is_replaced_or_left(tmp_path: Path) -> None:
+def test_a_manifest_is_replaced_or_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = str(tmp_path / "a.manifest")
     assert read(path) is None
     write(path, parse(REDIS))
     assert read(path) == parse(REDIS)
-    (tmp_path / "temp-a.manifest").mkdir()  # where the new one would be written
+    monkeypatch.setattr(os, "fsync", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
     with pytest.raises(ManifestError, match=r"a\.manifest"):
         write(path, Manifest())
     assert read(path) == parse(REDIS)

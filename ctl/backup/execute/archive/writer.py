@@ -16,7 +16,7 @@ from pathlib import Path
 
 import trio
 
-from ctl.backup.execute.files import partial_directory, sync_directory, write_atomically
+from ctl.backup.execute.files import partial_directory, write_atomically
 from ctl.backup.execute.segments.folder import (
     archive_lock,
     read_catalog,
@@ -36,6 +36,7 @@ from ctl.backup.plan.archive.records import Checkpoint, Chunk, Record, Resync
 from ctl.backup.plan.archive.segment import SegmentCodec, segment_name
 from ctl.backup.plan.series import name_at
 from ctl.errors import CtlError
+from node.base.files import sync_directory
 
 STORE_EVERY_S = 60.0
 RETRY_S = 10.0

@@ -43,6 +43,7 @@ from ctl.core.plan.steps import PlanError
 from ctl.errors import CtlError
 from ctl.local.execute.cluster import JOURNALS, LocalCluster
 from ctl.snapshot import ClusterSnapshot
+from node.base.files import sync_directory
 
 if TYPE_CHECKING:
     from ctl.changes.plan.change import Change
@@ -151,7 +152,7 @@ class Journal:
         fcntl.flock(descriptor, fcntl.LOCK_EX)  # another ctl may be testing the lock
         try:
             journal._write({"kind": "plan", "format": FORMAT, "plan": to_json(change), "atomic": atomic})
-            _sync_directory(directory)
+            sync_directory(directory)
         except BaseException:
             journal.finish()
             raise
@@ -397,11 +398,3 @@ def _records(text: str) -> Iterator[dict[str, Json]]:
         if not isinstance(record, dict):
             raise ValueError(f"not a record: {line!r}")
         yield record
-
-
-def _sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
