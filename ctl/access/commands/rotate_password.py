@@ -35,6 +35,7 @@ from ctl.core.execute.read.gather import require_own_addresses
 from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.snapshot import ClusterSnapshot
+from node.base.text_files import TextError, text_of
 
 QUIET_S = 10.0
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
@@ -157,11 +158,10 @@ def _new_password(file: Path | None, user: str, check: Callable[[], Awaitable[No
     """
     if file is not None:
         try:
-            text = sys.stdin.readline() if str(file) == "-" else file.read_text()
-        except (OSError, UnicodeDecodeError) as error:
-            why = error.strerror if isinstance(error, OSError) else "it is not text"
-            raise UsageError(f"cannot read {file}: {why}") from None
-        password = text.partition("\n")[0].removesuffix("\r")
+            text = text_of(sys.stdin.buffer.readline() if str(file) == "-" else file.read_bytes())
+        except (OSError, TextError) as error:
+            raise UsageError(f"cannot read {file}: {getattr(error, 'strerror', error)}") from None
+        password = text.partition("\n")[0]
     elif NEW_PASSWORD in os.environ:
         password = os.environ[NEW_PASSWORD]
     elif sys.stdin.isatty():

@@ -15,6 +15,7 @@ from ctl.errors import UsageError
 from ctl.snapshot import Address
 from ctl.text import count
 from ctl.urls import resembles_url
+from node.base.text_files import TextError, text_of
 
 NODES_MAX = 1000
 REPLICAS_MAX = 100
@@ -51,10 +52,9 @@ def parse_spec(data: bytes, name: str) -> Spec:
     if len(data) > SIZE_MAX_BYTES:
         raise UsageError(f"{name} is too large for an autopilot's file")
     try:
-        text = data.decode().removeprefix("\ufeff").replace("\r\n", "\n")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise error_at(line, "invalid UTF-8", "Save the file as UTF-8.") from None
+        text = text_of(data)
+    except TextError as error:
+        raise UsageError(f"{name}, {error}") from None
     lines = text.rstrip("\n").split("\n")
     try:
         values = tomllib.loads(text)

@@ -12,6 +12,7 @@ from ctl.changes.plan.change import Change
 from ctl.changes.plan.change_file import parse
 from ctl.core.commands.common import Verb, maxmemory_option
 from ctl.errors import UsageError
+from node.base.text_files import TextError, text_of
 
 
 @click.command("apply", cls=Verb, example="ctl cluster apply plan.json")
@@ -31,9 +32,6 @@ def command(plan: Path, **options: Any) -> None:
 def read_plan(path: Path) -> Change:
     """Reads a plan file. Raises UsageError if the file cannot be read, PlanError if it is not a plan."""
     try:
-        text = path.read_text()
-    except OSError as error:
-        raise UsageError(f"cannot read {path}: {error.strerror}") from error
-    except UnicodeDecodeError:
-        raise UsageError(f"{path} is not a ctl plan: it is not text") from None
-    return parse(text)
+        return parse(text_of(path.read_bytes()))
+    except (OSError, TextError) as error:
+        raise UsageError(f"cannot read {path}: {getattr(error, 'strerror', error)}") from None

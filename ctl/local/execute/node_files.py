@@ -129,7 +129,7 @@ def translate(paths: Iterable[Path], server: str) -> None:
 
 
 def read_text(path: Path) -> str:
-    """Reads a node's file in any encoding that the node accepts. Raises CtlError."""
+    """Reads a node's file as the node does. Raises CtlError."""
     try:
         return os.fsdecode(decoded(path.read_bytes()))
     except OSError as error:

@@ -35,6 +35,7 @@ from ctl.local.execute.node_files import (
     data_files,
     data_paths,
     read_directives,
+    read_text,
     translate,
     users_file,
 )
@@ -179,8 +180,8 @@ def _give_users(cluster: LocalCluster, trial: LocalCluster, part: TrialCase, ser
         if theirs is not None:
             kept = trial.node_directory(node) / "users.acl"
             shutil.copyfile(theirs, kept)
-            local.write_conf(trial, node, f"{conf.read_text()}aclfile {kept}\n")
-        limited = limited_by_database(parse_users(kept.read_text().splitlines()))
+            local.write_conf(trial, node, f"{read_text(conf)}aclfile {kept}\n")
+        limited = limited_by_database(parse_users(read_text(kept).splitlines()))
     except OSError as error:
         raise CtlError(f"cannot copy {error.filename}: {error.strerror}") from error
     if limited and not limits_databases(server):

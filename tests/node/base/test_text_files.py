@@ -6,38 +6,29 @@ import codecs
 
 import pytest
 
-from node.base.text_files import TextError, decoded, lookalike
+from node.base.text_files import TextError, decoded, lookalike, text_of
 
 TEXT = "# für uns\nport 7000\nrequirepass naïve\n"
 
 
-@pytest.mark.parametrize(
-    "saved",
-    [
-        TEXT.encode(),
-        codecs.BOM_UTF8 + TEXT.encode(),
-        codecs.BOM_UTF16_LE + TEXT.encode("utf-16-le"),
-        codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
-        codecs.BOM_UTF32_LE + TEXT.encode("utf-32-le"),
-        TEXT.encode("utf-16-le"),
-        TEXT.encode("utf-16-be"),
-        TEXT.replace("\n", "\r\n").encode(),
-        TEXT.replace("\n", "\r").encode(),
-        codecs.BOM_UTF16_LE + TEXT.replace("\n", "\r\n").encode("utf-16-le"),
-    ],
-)
-def test_a_text_is_read_however_it_was_saved(saved: bytes) -> None:
-    assert decoded(saved) == TEXT.encode()
+@pytest.mark.parametrize("mark", [b"", codecs.BOM_UTF8])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_a_text_is_read_however_it_was_saved(mark: bytes, end: str) -> None:
+    saved = mark + TEXT.replace("\n", end).encode()
+    assert (text_of(saved), decoded(saved)) == (TEXT, TEXT.encode())
 
 
-def test_bytes_that_are_no_utf8_stay() -> None:
-    assert decoded(b"requirepass \xe9\xff\n") == b"requirepass \xe9\xff\n"
+def test_only_the_files_of_redis_may_have_other_bytes() -> None:
+    saved = codecs.BOM_UTF8 + b"port 1\nrequirepass \xe9\xff\n"
+    assert decoded(saved) == saved[3:]
+    with pytest.raises(TextError, match=r"^line 2: invalid UTF-8"):
+        text_of(saved)
 
 
-@pytest.mark.parametrize("data", [b"port 1\nx\0y\n", codecs.BOM_UTF16_LE + "a\nb".encode("utf-16-le") + b"x"])
-def test_what_is_no_text_is_named_by_its_line(data: bytes) -> None:
-    with pytest.raises(TextError, match=r"^line 2 .* UTF-8$"):
-        decoded(data)
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_a_wide_encoding_is_refused(encoding: str) -> None:
+    with pytest.raises(TextError, match=r"^line 1: .* UTF-16; .* UTF-8$"):
+        decoded(TEXT.encode(encoding))
 
 
 def test_characters_that_look_like_others_are_named() -> None:

@@ -310,7 +310,7 @@ def test_a_report_shows_no_password(text: bytes) -> None:
         (b'requirepass "a # b"', {"requirepass": b"a # b"}),
         (b"requirepass a#b", {"requirepass": b"a#b"}),
         ("\ufeffport 7000".encode(), {"port": b"7000"}),
-        ("port 7000\r\nmaxclients 9\r\n".encode("utf-16"), {"port": b"7000", "maxclients": b"9"}),
+        (b"port 7000\r\nmaxclients 9\r\n", {"port": b"7000", "maxclients": b"9"}),
     ],
 )
 def test_files_are_read_as_people_write_them(text: bytes, expected: dict[str, bytes]) -> None:

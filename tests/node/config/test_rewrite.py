@@ -151,7 +151,7 @@ def test_redis_server_takes_the_rewritten_file(tmp_path: Path, redis_server_path
 
 def test_comments_behind_directives_stay_and_so_does_a_symbolic_link(tmp_path: Path) -> None:
     path, real = tmp_path / "node.conf", tmp_path / "real.conf"
-    real.write_bytes("\ufeffmaxclients 200  # don't ask\r\ntimeout 5\r\n".encode("utf-16-le"))
+    real.write_bytes("\ufeffmaxclients 200  # don't ask\r\ntimeout 5\r\n".encode())
     path.symlink_to(real)
     config = load(CommandLine(str(path))).config
     config.set_many([(b"maxclients", b"300")], is_loading=False)

@@ -187,6 +187,7 @@ def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
         assert takes(port, NEW, "app")
         assert not takes(port, OLD, "app")
         assert takes(port, OLD)
+    secret.write_text(f"{NEW}\r\n", "utf-8-sig")  # as Windows saves it
     already = ctl("rotate-password", "app", "--new-password-file", str(secret))
     assert "nothing to do: app already has this password on all nodes" in already
 

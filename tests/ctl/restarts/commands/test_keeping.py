@@ -595,7 +595,7 @@ def test_edits_of_an_included_file_take_effect(ctl: Any, create: Create, tmp_pat
     shared.write_text("# für alle\ntimeout 700\nhz 20\n", "latin-1")
     ctl("set-config", "timeout", "800", "--yes")
     ctl("stop")
-    shared.write_text("timeout 700\r\nhz 40\r\n", "utf-16")
+    shared.write_text("timeout 700\r\nhz 40\r\n", "utf-8-sig")
     ctl("start")
     assert settings() == ["800", "300", "40", "200"]
 
