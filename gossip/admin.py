@@ -18,10 +18,10 @@ from gossip.context import Context, TimedTask
 from gossip.effects import FlushAll, LogLevel, OldKeysFound
 from gossip.elections.election import Candidate
 from gossip.elections.failover import ManualFailover, RoleChanges
+from gossip.epochs import Epochs
 from gossip.errors import ClusterError
 from gossip.member import Member
 from gossip.messages import NodeId
-from gossip.ownership.epochs import Epochs
 from gossip.slots import SlotSet
 from gossip.state import random_node_id
 from gossip.voters import NEVER_NAMED

@@ -19,7 +19,7 @@ from enum import Enum
 from itertools import chain
 from random import Random
 
-from gossip.bus.pacing import BusPacer
+from gossip.completeness import OwnPosition
 from gossip.effects import (
     Effect,
     Local,
@@ -33,12 +33,12 @@ from gossip.effects import (
 )
 from gossip.member import Link, LinkId, Member, same_shard
 from gossip.messages import MessageType, NodeId, Ping, Position
+from gossip.pacing import BusPacer
 from gossip.records import ShardRecord
 from gossip.settings import Host, Settings
 from gossip.slots import SlotSet
 from gossip.state import ClusterState
 from gossip.timers import DeadlineHeap
-from gossip.unrecorded.completeness import OwnPosition
 
 SMALL_MEMBERS_MAX = 30
 SAVE_MS_PER_MEMBER = 20

@@ -30,10 +30,10 @@ from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
 from gossip.admin import FailoverMode, SlotAction
+from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.context import Context
 from gossip.durable.moves import SlotMoves
 from gossip.effects import Effect, LogLevel
-from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.health import DownReason
 from gossip.member import Link, LinkId, Member, lineage_from
 from gossip.messages import NOTES, Header, Message, MessageType, Module, NodeFlag, NodeId, Publish
@@ -107,7 +107,7 @@ class Core:
         return next_ms
 
     def rest_ms(self) -> int:
-        """How long the adapter may leave its links unread, to save CPU (`gossip.bus.pacing`)."""
+        """How long the adapter may leave its links unread, to save CPU (`gossip.pacing`)."""
         ctx, count = self._ctx, len(self.state.members)
         if not ctx.is_large or ctx.is_gathering:
             return 0

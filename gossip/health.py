@@ -1,7 +1,7 @@
 """Whether this node may serve: the cluster's state as CLUSTER INFO and redirects show it.
 
 The state is down, and clients are refused, when (in order of precedence):
-- another node has our id (`gossip.fencing.duplicate_ids`);
+- another node has our id (`gossip.bus.duplicate_ids`);
 - this node was paused or restarted, and a majority has not confirmed it (`gossip.fencing.confirmation`);
 - this node is a primary, but not the one that its shard's record names (`gossip.durable`), unless a manual
   failover has paused its clients: they wait for the winner's claim, and are then redirected;
@@ -46,6 +46,7 @@ from __future__ import annotations
 
 from enum import Enum
 
+from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.bus.heartbeats import PERIOD_MS, Heartbeats
 from gossip.bus.sender import Sender
 from gossip.bus.silence import VOTERS_MS, Silence
@@ -54,7 +55,6 @@ from gossip.effects import LogLevel
 from gossip.elections.succession import Succession
 from gossip.fencing.confirmation import RejoinConfirmation
 from gossip.fencing.data_loss import DataLoss
-from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.member import Member
 from gossip.messages import NodeId
 from gossip.slots import SlotSet

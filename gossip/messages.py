@@ -77,7 +77,7 @@ class MessageFlag:
 
 class Position(NamedTuple):
     """How far a node's data goes: `offset` within the replication history with id `history` (0: none), which
-    started with the election in `epoch` (0: unknown). See `gossip.unrecorded.completeness`.
+    started with the election in `epoch` (0: unknown). See `gossip.completeness`.
     """
 
     epoch: int = 0
@@ -98,7 +98,7 @@ class Header(NamedTuple):
     is the sender's cluster_state. `slots` and `config_epoch` are those of the sender's shard (a replica
     repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
     `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
-    sender's process (0: not sent), see `gossip.fencing.duplicate_ids`. For `unproven` and `doubts`, see
+    sender's process (0: not sent), see `gossip.bus.duplicate_ids`. For `unproven` and `doubts`, see
     `gossip.elections.succession`; for `lineage` (0: not sent), `gossip.elections.failover`. `voters_tag` is
     `VoterSet.tag`, or 0 from a server that does not support named voters.
     """

@@ -11,12 +11,12 @@ from collections.abc import Callable
 
 from gossip.admin import Admin
 from gossip.bus.detector import FailureDetector
+from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.bus.gossip_section import GossipSection
 from gossip.bus.handshake import Handshake
 from gossip.bus.heartbeats import PERIOD_MS, Heartbeats
 from gossip.bus.introductions import Introductions
 from gossip.bus.links import BusLinks
-from gossip.bus.reception import Receiver
 from gossip.bus.sender import Sender
 from gossip.bus.silence import Silence
 from gossip.context import Context, TimedTask
@@ -28,17 +28,17 @@ from gossip.elections.lag import ReplicaLag
 from gossip.elections.presence import LivenessCheck
 from gossip.elections.replica_migration import ReplicaMigration
 from gossip.elections.succession import Succession
+from gossip.epochs import Epochs
 from gossip.fencing.confirmation import RejoinConfirmation
 from gossip.fencing.data_loss import DataLoss
-from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.health import Health
 from gossip.messages import MessageFlag
 from gossip.nodes_conf import record_of
 from gossip.ownership.claims import SlotClaims
-from gossip.ownership.epochs import Epochs
 from gossip.ownership.handover import SlotHandover
 from gossip.ownership.lost_claims import LostClaims
 from gossip.ownership.split_shard import SplitShard
+from gossip.reception import Receiver
 from gossip.records import DurableHost
 from gossip.settings import Settings, Sockets
 from gossip.unrecorded.enrolment import Enrolment

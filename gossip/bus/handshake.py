@@ -10,7 +10,7 @@ MEET is the only message that makes a stranger trusted, and only an operator's c
 clusters do not merge because an address was reused. A stand-in that does not answer within the node timeout
 (at least a second) is dropped. If the stand-in's real id turns out to be known already, the known member
 takes over the address and the stand-in is dropped, unless the peer is a copy
-(`gossip.fencing.duplicate_ids`).
+(`gossip.bus.duplicate_ids`).
 
 Addresses. A node announces its ports in every header, and its IP address if configured to; otherwise we use
 the address its PINGs come from. If these differ from what we know, the member has moved. If a member's link
@@ -28,11 +28,11 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
+from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.bus.links import BusLinks
 from gossip.context import Context
 from gossip.effects import LogLevel
 from gossip.errors import ClusterError
-from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.member import Link, Member
 from gossip.messages import GossipEntry, Header, NodeFlag, NodeId
 from gossip.state import random_node_id

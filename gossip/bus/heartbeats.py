@@ -13,7 +13,7 @@ silent voters as it needs for a majority (`keep_in_touch`). Named voters get no 
 
 A node that is short of CPU reads gossip late, so ever more members seem due, and their answers would starve
 it and them further. So in a large cluster a round that starts late, or on a congested bus
-(`gossip.bus.pacing`), is short, and is the last of its period.
+(`gossip.pacing`), is short, and is the last of its period.
 
 Source: the Redis cluster specification, "Heartbeat and gossip messages".
 """

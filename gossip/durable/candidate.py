@@ -28,9 +28,9 @@ from gossip.durable.shard import OwnShard
 from gossip.durable.stand_in import HandBack, needs_stand_in
 from gossip.effects import AdoptMinimum, LogLevel, StartHistory
 from gossip.elections.failover import RoleChanges
+from gossip.epochs import Epochs
 from gossip.member import Member, lineage_from
 from gossip.messages import NodeId, NodeStatus, RecordMessage, RecordStep
-from gossip.ownership.epochs import Epochs
 from gossip.records import DurableHost, ShardRecord
 from gossip.settings import StreamState
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask
 from gossip.durable.candidate import RecordCandidate
@@ -18,12 +19,11 @@ from gossip.durable.stand_in import HandBack
 from gossip.effects import CommitRuleChanged
 from gossip.elections.failover import ManualFailover, RoleChanges
 from gossip.elections.presence import LivenessCheck
-from gossip.fencing.duplicate_ids import DuplicateIds
+from gossip.epochs import Epochs
 from gossip.health import Health
 from gossip.member import NO_SLOTS, Link, Member
 from gossip.messages import NodeId, RecordMessage, RecordStep
 from gossip.ownership.claims import SlotClaims
-from gossip.ownership.epochs import Epochs
 from gossip.ownership.handover import SlotHandover
 from gossip.records import CommitRule, DurableHost, ShardRecord
 from gossip.unrecorded.candidacy import awaits_candidate

@@ -56,7 +56,7 @@ Offsets are comparable only within one history. A node that was made a replica o
 received its stream may have the history of an earlier, replaced primary. It ranks after its siblings.
 
 Where replicas confirm writes, offsets decide not only who goes first but who may stand at all
-(`gossip.unrecorded.completeness`), unless the operator prefers a shard that may have lost some writes
+(`gossip.completeness`), unless the operator prefers a shard that may have lost some writes
 (`may_degrade`).
 
 An attempt without a majority expires after max(2 * node timeout, 2000) ms, and the next one starts after
@@ -76,13 +76,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from operator import attrgetter
 
+from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.bus.sender import Sender, open_links
 from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.elections.failover import RoleChanges
 from gossip.elections.lag import ReplicaLag
 from gossip.elections.presence import LivenessCheck
-from gossip.fencing.duplicate_ids import DuplicateIds
+from gossip.epochs import Epochs
 from gossip.member import Member
 from gossip.messages import (
     REPLICAS_MAX,
@@ -95,7 +96,6 @@ from gossip.messages import (
     RecordMessage,
     RecordStep,
 )
-from gossip.ownership.epochs import Epochs
 from gossip.records import ShardRecord
 from gossip.settings import StreamState
 from gossip.unrecorded.fitness import SiblingPoll, has_all_confirmed, may_contest, may_lack_writes

@@ -1,7 +1,7 @@
 """A replica replaces a primary that comes back as another process, instead of syncing from it.
 
 A process that starts with a primary's nodes.conf may have older data than the replicas: it may be a copy
-whose original has just died (`gossip.fencing.duplicate_ids`), or its files may be old. Nobody can tell. A
+whose original has just died (`gossip.bus.duplicate_ids`), or its files may be old. Nobody can tell. A
 copy looks like a node that has moved, and an append-only file may record no replication offset. But a
 replica that is fit for election, and not behind (`gossip.elections.lag`), is as safe a choice as after any
 other death of its primary.

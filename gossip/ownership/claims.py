@@ -48,10 +48,10 @@ from gossip.bus.sender import Sender
 from gossip.context import Context
 from gossip.effects import LogLevel, OldKeysFound, SlotsLost
 from gossip.elections.failover import RoleChanges
+from gossip.epochs import Epochs
 from gossip.health import Health
 from gossip.member import NO_SLOTS, Member, same_shard
 from gossip.messages import Header, Update
-from gossip.ownership.epochs import Epochs
 from gossip.ownership.lost_claims import LostClaims
 from gossip.ownership.split_shard import SplitShard
 from gossip.records import MoveState

@@ -31,9 +31,9 @@ from collections.abc import Callable
 from gossip.bus.sender import Sender
 from gossip.context import Context
 from gossip.effects import LogLevel
+from gossip.epochs import Epochs
 from gossip.member import Link, LinkId, Member
 from gossip.messages import NodeId
-from gossip.ownership.epochs import Epochs
 from gossip.slots import SlotSet
 
 KEEP_STEPS = 16

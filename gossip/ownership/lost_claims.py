@@ -7,7 +7,7 @@ replica, and nobody serves their slots. Or it overwrites the writes it took with
 
 Only one node makes claims with a given config epoch. So a peer that hears a member claim an older epoch than
 before sends the member its own last claim, in an UPDATE about the receiver. The UPDATE goes out before the
-PONG, and a replica receives no stream until a member has answered it (`gossip.fencing.duplicate_ids`). The
+PONG, and a replica receives no stream until a member has answered it (`gossip.bus.duplicate_ids`). The
 member continues from that claim with the data it has, and asks a majority first, as after any start. It does
 not get back slots that others own under the same or a greater epoch. It ignores the reminder once it has
 served slots, or while it receives its primary's stream, because it then knows better than its peers.
@@ -26,11 +26,11 @@ from gossip.bus.sender import Sender
 from gossip.context import Context
 from gossip.effects import LogLevel
 from gossip.elections.failover import RoleChanges
+from gossip.epochs import Epochs
 from gossip.fencing.data_loss import DataLoss
 from gossip.health import Health
 from gossip.member import NO_SLOTS, Link, Member
 from gossip.messages import MessageType, Ping, Update
-from gossip.ownership.epochs import Epochs
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from gossip.state import slots_of

@@ -1,7 +1,7 @@
 """A replica confirms nothing before a majority of the voters knows whose replica it is.
 
 A candidate may replace its primary when enough of its siblings have no more data than it has
-(`gossip.unrecorded.completeness`), so it must know them all. A candidate that was cut off may not know a
+(`gossip.completeness`), so it must know them all. A candidate that was cut off may not know a
 replica that has just joined or rejoined the shard, and writes confirmed only by that newcomer would be lost.
 But at least one of the candidate's voters knows the newcomer, and a voter refuses a candidate that counts
 fewer replicas than the voter does (`gossip.elections.election`).

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from gossip.bus.sender import Sender
+from gossip.completeness import is_complete
 from gossip.context import Context
 from gossip.member import LinkId, Member
 from gossip.messages import Fail, MessageFlag
 from gossip.unrecorded.candidacy import can_be_bypassed
-from gossip.unrecorded.completeness import is_complete
 from gossip.unrecorded.winner_position import is_behind_winner
 
 ASK_AGAIN_MS = 100
@@ -29,7 +29,7 @@ class SiblingPoll:
 
 
 def may_lack_writes(ctx: Context, outgoing: Sender, poll: SiblingPoll) -> bool:
-    """Whether we may be missing a confirmed write: see `gossip.unrecorded.completeness`.
+    """Whether we may be missing a confirmed write: see `gossip.completeness`.
 
     If so, asks again the siblings that have no PING pending, after a pause. An answer that is not ahead
     of us stands for longer, because answers arrive one at a time and we may need several.

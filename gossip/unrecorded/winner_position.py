@@ -1,7 +1,7 @@
 """A replica that lost an election does not stand before it has the data that the winner was elected with.
 
 The winner may have been the only replica with some confirmed writes. Once it is the primary, the others count
-one sibling less (`gossip.unrecorded.completeness`), and a laggard would pass for complete. So they save the
+one sibling less (`gossip.completeness`), and a laggard would pass for complete. So they save the
 winner's position until they have reached it. A promotion changes the history, but the offsets continue.
 """
 

@@ -35,12 +35,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from zlib import crc32
 
+from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.bus.sender import Sender, open_links
 from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.elections.election import Voter
 from gossip.errors import ClusterError
-from gossip.fencing.duplicate_ids import DuplicateIds
 from gossip.health import Health
 from gossip.member import Link, Member
 from gossip.messages import NodeId, VoterMessage, VoterStep

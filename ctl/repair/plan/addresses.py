@@ -9,7 +9,7 @@ nodes hear it. Only if it is cut off from all of them does the address count at 
 because ctl may use another network than the bus.
 
 A copy of a node's files looks like a node that has moved, except that other nodes still hear the original
-(`gossip.fencing.duplicate_ids`). It is never introduced to anybody.
+(`gossip.bus.duplicate_ids`). It is never introduced to anybody.
 """
 
 from __future__ import annotations

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from gossip.completeness import OwnPosition, is_complete
 from gossip.member import Member
 from gossip.messages import Position
 from gossip.settings import StreamState
@@ -11,7 +12,6 @@ from gossip.testing.chaos import play
 from gossip.testing.checkers import InvariantError
 from gossip.testing.instant import FakeHost
 from gossip.unrecorded import fitness
-from gossip.unrecorded.completeness import OwnPosition, is_complete
 
 MINE = Position(epoch=5, history=77, offset=100)
 

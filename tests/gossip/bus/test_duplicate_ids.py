@@ -7,9 +7,9 @@ from random import Random
 import pytest
 
 from gossip import nodes_conf
+from gossip.bus.duplicate_ids import ASK_AGAIN_MS, HOME_MS
 from gossip.effects import FollowPrimary
 from gossip.errors import ClusterError
-from gossip.fencing.duplicate_ids import ASK_AGAIN_MS, HOME_MS
 from gossip.messages import AuthRequest, MessageType, Ping
 from gossip.settings import Settings
 from gossip.testing.cluster import Cluster

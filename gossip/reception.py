@@ -14,6 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from gossip.bus.detector import FailureDetector
+from gossip.bus.duplicate_ids import DuplicateIds, is_refusal
 from gossip.bus.gossip_section import GossipSection
 from gossip.bus.handshake import Handshake
 from gossip.bus.introductions import Introductions
@@ -26,8 +27,8 @@ from gossip.effects import Deliver, DeliverNote, LogLevel
 from gossip.elections.election import Candidate, Voter
 from gossip.elections.failover import ManualFailover
 from gossip.elections.lag import ReplicaLag
+from gossip.epochs import Epochs
 from gossip.fencing.confirmation import RejoinConfirmation
-from gossip.fencing.duplicate_ids import DuplicateIds, is_refusal
 from gossip.health import Health
 from gossip.member import Link, Member, lineage_from
 from gossip.messages import (
@@ -53,7 +54,6 @@ from gossip.messages import (
     type_of,
 )
 from gossip.ownership.claims import SlotClaims
-from gossip.ownership.epochs import Epochs
 from gossip.ownership.handover import SlotHandover
 from gossip.ownership.lost_claims import LostClaims
 from gossip.unrecorded.candidacy import add_candidate, drop_candidate, has_open_vote
