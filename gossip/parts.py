@@ -317,7 +317,7 @@ class Parts:
             self.succession.as_primary()
 
     def _voters_changed(self) -> None:
-        """Turn everything that waits for a majority to the new voters."""
+        """Restarts pending quorum checks with the new voters."""
         self.voter_change.restart()
         self.candidate.reset()
         self.detector.voters_changed()
@@ -330,7 +330,7 @@ class Parts:
             self.enrolment.begin()
 
     def _only_wake(self) -> None:
-        """For a part whose work follows every input."""
+        """Does nothing: the timer only wakes the core."""
 
     def _recheck(self) -> None:
         self._ctx.recheck_wanted = True

@@ -329,7 +329,7 @@ def _ip_bytes(ip: str) -> bytes:
 
 
 class _Texts(dict[bytes, str]):
-    """What `read` has returned. A hit touches less memory than one of `lru_cache`."""
+    """A cache of `read`'s results. A hit touches less memory than one of `lru_cache`."""
 
     def __init__(self, read: Callable[[bytes], str]) -> None:
         self._read = read

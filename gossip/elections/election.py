@@ -23,7 +23,7 @@ The candidate's steps (`Candidate`):
 
 These start when the primary is not only marked failed but gone (`gossip.elections.presence`), or when the
 replica contests it (`gossip.elections.succession`). Such a request has FORCE_ACK, for voters that do not know
-that rule. The others postpone their votes while a process answers that is not unproven. The candidate asks
+that rule. The others postpone their votes while the primary responds with current data. The candidate asks
 again as after a collision, because nodes that have just started may have no links yet.
 
 A replica's rank is the number of live siblings with a greater offset, or with the same offset and a smaller
@@ -372,7 +372,7 @@ class Candidate:
             return
         if not ctx.me.contests and (unfit := self._unfit(manual=manual)):
             self._stand_down()
-            self._hindered(unfit)
+            self._log_stall(unfit)
             ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + RECHECK_MS)
             return
         attempt = self._attempt
@@ -387,7 +387,7 @@ class Candidate:
             self._await_silence(primary)
             return
         if not (manual or asked or ctx.me.contests) and self._awaits_return(primary):
-            self._hindered("This replica is behind, so it waits for its master until the node timeout.")
+            self._log_stall("This replica is behind, so it waits for its master until the node timeout.")
             ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
             return
         if attempt is None:
@@ -405,7 +405,7 @@ class Candidate:
     def _await_silence(self, primary: Member) -> None:
         """Ping our primary, which is marked failed but is not gone, and check again soon."""
         ctx = self._ctx
-        self._hindered("Master is flagged as failing, but may still be alive.")
+        self._log_stall("Master is flagged as failing, but may still be alive.")
         if not primary.ping_sent_ms and ctx.now_ms - primary.pong_received_ms >= LOOK_PERIOD_MS:
             self._outgoing.ping(primary.link)
         ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
@@ -552,10 +552,10 @@ class Candidate:
         if not attempt.awaited and not manual:
             self._demote(attempt)
         if ctx.now_ms < (turn_ms := self._turn_ms(attempt, manual=manual)):
-            self._hindered("Waiting the delay before I can start a new failover.")
+            self._log_stall("Waiting the delay before I can start a new failover.")
             ctx.timers.by(TimedTask.ELECTION, turn_ms)
         elif not manual and may_lack_writes(ctx, self._outgoing, attempt):
-            self._hindered("Other replicas may have confirmed writes that this replica lacks.")
+            self._log_stall("Other replicas may have confirmed writes that this replica lacks.")
             ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
         else:
             attempt.asked_ms = ctx.now_ms
@@ -569,14 +569,14 @@ class Candidate:
         again_ms = self._turn_ms(attempt, manual=manual) if attempt.ready_ms else end_ms
         if ctx.now_ms >= end_ms:
             attempt.is_standing = False
-            self._hindered("Failover attempt expired.")
+            self._log_stall("Failover attempt expired.")
             ctx.timers.by(TimedTask.ELECTION, end_ms + self._timeout_ms)
         elif won := [epoch for epoch in attempt.votes if ctx.state.is_majority(self._votes(attempt, epoch))]:
             self._win(max(won))
         elif ctx.now_ms >= again_ms:
             self._ask(attempt, manual=manual)
         else:
-            self._hindered("Waiting for votes, but majority still not reached.")
+            self._log_stall("Waiting for votes, but majority still not reached.")
             ctx.timers.by(TimedTask.ELECTION, min(again_ms, end_ms))
             self._ask_spare(attempt)
 
@@ -664,7 +664,7 @@ class Candidate:
         self.reset()
         self._roles.promote()
 
-    def _hindered(self, why: str) -> None:
+    def _log_stall(self, why: str) -> None:
         """Log why the failover is stalled, once it takes long; repeats a reason only after RELOG_MS."""
         ctx = self._ctx
         if why == self._logged_reason and ctx.now_ms - self._logged_ms < RELOG_MS:

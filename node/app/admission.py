@@ -209,7 +209,7 @@ class Server:
     ) -> None:
         secured = self._tls.for_client(_socket_of(descriptor))
         self._add_pending(
-            Handshake(secured, Arrival(address, local_address, adopt), self._loop, self._shaken)
+            Handshake(secured, Arrival(address, local_address, adopt), self._loop, self._handshake_done)
         )
 
     def _accepted_when_full(
@@ -230,7 +230,7 @@ class Server:
             if pending.is_over:
                 break
 
-    def _shaken(self, handshake: Handshake, failure: str | None) -> None:
+    def _handshake_done(self, handshake: Handshake, failure: str | None) -> None:
         del self._pending[handshake]
         if failure == _DISPLACED:
             self._stats.connections_rejected += 1  # silently: no error can be sent before the handshake
@@ -340,7 +340,7 @@ class Server:
         limits = self._config[directives.CLIENT_OUTPUT_BUFFER_LIMIT]
         return limits.pubsub if client.is_subscribed else limits.normal
 
-    def tend(self) -> None:
+    def close_stale_clients(self) -> None:
         """Closes clients that do not read, and idle ones; called by the cron every second."""
         for client in not_at_rest(self._clients):
             with self._clients.working_for([client]):

@@ -49,7 +49,7 @@ def wire_serving(services: Services) -> None:
     services.loop.after_bus_due.append(services.cron.after_heartbeat)
     services.replication.on_role_change.append(services.cron.stir)
     services.snapshots.on_running.append(lambda _: services.cron.stir())  # a scheduled one may start
-    services.cron.every_second += [services.server.tend, services.replication.every_second]
+    services.cron.every_second += [services.server.close_stale_clients, services.replication.every_second]
     services.cron.every_second.append(services.template_hints.sweep)
     services.databases[0].on_mark.append(services.hints.follow)
     services.loading.on_progress.append(services.template_hints.follow_loading)

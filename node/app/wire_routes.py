@@ -45,7 +45,7 @@ def _refuse_during_migration(migrations: Migrations, is_one_shard: bool) -> None
 
 
 def _rewrite_after_one_shard(aof: Aof, is_on: bool) -> None:
-    """A replay without `cluster-one-shard` would lose what compaction rules have written to other slots."""
+    """Rewrites the AOF when `cluster-one-shard` is turned off: a replay would lose compactions."""
     if aof.is_on and not is_on:
         aof.scheduled = True
 

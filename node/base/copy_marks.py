@@ -8,4 +8,4 @@ SPARES_KEYS = b"shoal-ctl(no-eviction)"
 """A full node answers this connection's writes with OOM, and meanwhile every RESTORE-ASKING too."""
 
 EVICTS_KEYS = b"shoal-ctl(eviction)"
-"""Meanwhile a full node evicts for atomic slot imports, which would otherwise fail."""
+"""While such a connection is open, a full node evicts for atomic slot imports, which would otherwise fail."""

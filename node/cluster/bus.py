@@ -495,7 +495,7 @@ class Bus:
     async def _shake(self, peer: TlsSocket) -> str:
         """Does the TLS handshake; returns why it failed, or "" on success."""
         with trio.move_on_after(self._timeout_s()):
-            return await _shaken(peer)
+            return await _do_handshake(peer)
         return f"no TLS handshake within {self._timeout_s():g} s"
 
     def _log_failure(self, what: str, failure: str) -> None:
@@ -520,7 +520,7 @@ def _plain(link: BusLink) -> socket.socket:
     return link.socket.plain if isinstance(link.socket, TlsSocket) else link.socket
 
 
-async def _shaken(peer: TlsSocket) -> str:
+async def _do_handshake(peer: TlsSocket) -> str:
     """Does the TLS handshake; returns why it failed, or "" on success."""
     try:
         while events := peer.handshake():

@@ -175,7 +175,7 @@ class Proxy:
             self._links.close_unreachable()
             self._links.close_idle()
             self._links.flush_trunks()
-        self._deps.watchers.tend()
+        self._deps.watchers.catch_up()
 
     def info(self) -> Sources:
         """Fields of INFO stats."""

@@ -3,7 +3,7 @@ as those in PHP and on serverless platforms do. Shoal beside the quicker of its 
 
     python tests/bench/connecting.py [--count 2000] [--rounds 5] [--cpu N] [NAME ...]
 
-It is the server's, with the kernel's part, in microseconds a connection.
+Reports the server's user and system CPU time, in microseconds a connection.
 """
 
 from __future__ import annotations

@@ -85,5 +85,5 @@ class Settled:
 
 
 Proposal: TypeAlias = Act | Wait | Blocked
-"""What one of the planner's rules makes of one problem."""
+"""A rule's proposal for one problem."""
 Decision: TypeAlias = Form | Proposal | Settled

@@ -26,7 +26,7 @@ from node.engine.vectors.nodes cimport (
     point_at, vector_at,
 )
 from node.engine.vectors.search cimport descend, key_of, position_in, search_layer, sort_keys
-from node.engine.vectors.shared cimport last_goes, node_moved
+from node.engine.vectors.shared cimport remove_last_node, node_moved
 
 cdef uint32_t NO_NODE = <uint32_t> -1
 
@@ -405,7 +405,7 @@ cdef void remove_node(Graph* graph, uint32_t position) noexcept nogil:
     if graph.count > 1:
         move_node(graph, graph.count - 1, position)
     if graph.searches != NULL:
-        last_goes(graph)
+        remove_last_node(graph)
     free_last(graph)
     if not graph.count:
         graph.top = 0

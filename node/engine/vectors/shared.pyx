@@ -58,7 +58,7 @@ cdef void leave_graph() noexcept nogil:
     pthread_rwlock_unlock(&_graphs)
 
 
-cdef void let_change() noexcept nogil:
+cdef void yield_to_writer() noexcept nogil:
     """Yields the lock to a waiting writer. Call this between two steps."""
     if is_wanted():
         leave_graph()
@@ -86,7 +86,7 @@ cdef void end_shared(Graph* graph, Search* search) noexcept nogil:
 
 
 cdef bint hold_searches(const Graph* graph) noexcept nogil:
-    """Pauses the graph's searches for a change. Returns whether there are any; if so, call `let_go_on`."""
+    """Pauses the graph's searches for a change. Returns whether there are any; if so, call `resume_searches`."""
     if graph.searches == NULL:
         return False
     pthread_mutex_lock(&_turn)
@@ -97,7 +97,7 @@ cdef bint hold_searches(const Graph* graph) noexcept nogil:
     return True
 
 
-cdef void let_go_on(const Graph* graph) noexcept nogil:
+cdef void resume_searches(const Graph* graph) noexcept nogil:
     cdef Search* search = <Search*> graph.searches
     while search != NULL:
         make_seen_capacity(search, graph.count)
@@ -137,7 +137,7 @@ cdef void node_moved(const Graph* graph, uint32_t position, uint32_t to) noexcep
         search = search.other
 
 
-cdef void last_goes(const Graph* graph) noexcept nogil:
+cdef void remove_last_node(const Graph* graph) noexcept nogil:
     """Removes the last node from all searches. Call this before removing it from the graph."""
     cdef Search* search = <Search*> graph.searches
     cdef uint32_t position = graph.count - 1

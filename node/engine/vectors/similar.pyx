@@ -31,7 +31,7 @@ from node.engine.vectors.search cimport (
     Condition, Search, begin_layer, begin_scan, close_search, descend, distance_in, finish, follow, forget_search, position_in,
     scan,
 )
-from node.engine.vectors.shared cimport begin_shared, end_shared, enter_graph, leave_graph, let_change
+from node.engine.vectors.shared cimport begin_shared, end_shared, enter_graph, leave_graph, yield_to_writer
 from node.engine.vectors.threads cimport Threads, Work
 from node.engine.vectors.value cimport VectorSet, find_member, position_of_member, vector_set
 
@@ -180,13 +180,13 @@ cdef void _run_search(const Graph* graph, Search* search, const Point* point, co
         begin_scan(graph, search)
         while scan(graph, search, point, plan.count, plan.asked):
             if is_shared:
-                let_change()
+                yield_to_writer()
     else:
         start = descend(graph, point, 0, graph.top, 0)
         begin_layer(graph, search, point, start, plan.asked)
         while follow(graph, search, point, 0, plan.count, plan.asked):
             if is_shared:
-                let_change()
+                yield_to_writer()
 
 
 cdef int _reply_found(Request request, const Graph* graph, const Search* search, const Question* question) noexcept nogil:

@@ -34,7 +34,7 @@ from node.engine.vectors.nodes cimport (
     vector_at,
 )
 from node.engine.vectors.search cimport Search, close_search
-from node.engine.vectors.shared cimport hold_searches, let_go_on
+from node.engine.vectors.shared cimport hold_searches, resume_searches
 
 cdef Search[THREADS_MAX] _searches  # reused for adding vectors
 cdef int64_t _sets_made = 0
@@ -94,7 +94,7 @@ cdef bint add_vector(
     position = add_node(&set.graph, &_searches[thread_number()], point, length, member, effort)
     node_at(&set.graph, position).attributes = attributes
     if is_shared:
-        let_go_on(&set.graph)
+        resume_searches(&set.graph)
     close_search(&_searches[thread_number()])
     return is_new
 
@@ -111,7 +111,7 @@ cdef bint remove_vector(VectorSet* set, const char* name, size_t size) noexcept 
     remove_node(&set.graph, position_of_member(member))
     free_record(member)
     if is_shared:
-        let_go_on(&set.graph)
+        resume_searches(&set.graph)
     return True
 
 
@@ -127,7 +127,7 @@ cdef bint set_attributes(VectorSet* set, const char* name, size_t size, const ch
     set.attribute_count += (text_size > 0) - (node.attributes != NULL)
     put_attributes(node, text, text_size)
     if is_shared:
-        let_go_on(&set.graph)
+        resume_searches(&set.graph)
     return True
 
 

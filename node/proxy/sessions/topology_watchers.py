@@ -28,10 +28,10 @@ class TopologyWatchers:
         self._all.discard(watcher)
 
     def retry(self, watcher: TopologyWatcher) -> None:
-        """Has it follow at the next `tend`."""
+        """Has it follow at the next `catch_up`."""
         self._behind.add(watcher)
 
-    def tend(self) -> None:
+    def catch_up(self) -> None:
         due = self._behind if self._version == self._topology.version else self._all
         self._version, self._behind = self._topology.version, set()
         for watcher in list(due):

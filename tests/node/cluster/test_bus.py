@@ -174,7 +174,7 @@ async def test_two_listeners_share_the_limit_of_handshakes(
         return "refused"
 
     monkeypatch.setattr(bus, "HANDSHAKES_MAX", 1)
-    monkeypatch.setattr(bus, "_shaken", shaken)
+    monkeypatch.setattr(bus, "_do_handshake", shaken)
     listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(2)]
     await running(nursery, Mock(), listeners, lambda peer, **_: peer)
     for listener in listeners:

@@ -103,10 +103,10 @@ def test_a_connection_is_closed_after_the_handshake_timeout(
     node: Node, peer: Peer, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """So a connection that says nothing holds a place for ten seconds, and not for ever."""
-    node.server.tend()
+    node.server.close_stale_clients()
     [handshake] = node.server._pending
     monkeypatch.setattr(serving.time, "monotonic", lambda: handshake.deadline_s + 0.1)
-    node.server.tend()
+    node.server.close_stale_clients()
     monkeypatch.undo()
     assert peer.plain.recv(1) == b""
     assert not node.server._pending
