@@ -162,6 +162,9 @@ def _new_password(file: Path | None, user: str, check: Callable[[], Awaitable[No
         except (OSError, TextError) as error:
             raise UsageError(f"cannot read {file}: {getattr(error, 'strerror', error)}") from None
         password = text.partition("\n")[0]
+        if password != password.strip():
+            hint = f"Remove it, or set {NEW_PASSWORD} if it belongs to the password."
+            raise UsageError(f"the password in {file} begins or ends with a space", hint)
     elif NEW_PASSWORD in os.environ:
         password = os.environ[NEW_PASSWORD]
     elif sys.stdin.isatty():

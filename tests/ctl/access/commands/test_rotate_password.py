@@ -236,6 +236,7 @@ def test_usage_errors_are_immediate_and_print_no_password(
     empty = tmp_path / "empty"
     empty.touch()
     assert "is empty" in ctl("rotate-password", "--new-password-file", str(empty), status=2)
+    assert "ends with a space" in ctl("rotate-password", "--new-password-file", "-", typed="new \n", status=2)
     assert "cannot read nowhere" in ctl("rotate-password", "--new-password-file", "nowhere", status=2)
     ctl("call", "ACL", "SETUSER", "open", "on", "nopass")
     assert "open needs no password" in ctl("rotate-password", "open", status=1, **given)
