@@ -71,11 +71,6 @@ class LabelQuery:
     allows_partial = False
 
     @property
-    def revision(self) -> int:
-        """After SELECTED_LABELS, earlier releases take EXCLUDEEMPTY for a label."""
-        return int(self.excludes_empty)
-
-    @property
     def is_reverse(self) -> bool:
         return self.name == b"TS.MREVRANGE"
 

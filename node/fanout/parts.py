@@ -26,7 +26,6 @@ from node.fanout.query import (
     REPORTED,
     Budget,
     KeyScope,
-    OldNodeError,
     Query,
     QueryMemory,
     deadline_of,
@@ -48,7 +47,7 @@ PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.25
 DELETED_AT_ONCE = 128
 _UNCHARGED_BYTES = 8192
 _ARRIVING_COPIES = 3  # a link's buffer grows by doubling, and is then copied
-_OF_OLD_NODES = (SYNTAX, b"FT.PROFILE is not supported", b"EXPLAINSCORE is not supported")
+_WANTS_REVISION = b"-ERR A primary runs another version of Shoal"
 _NOT_READY = (b"LOADING", b"MASTERDOWN", b"TRYAGAIN The node cannot confirm")
 _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
 _slots_in = lru_cache(maxsize=256)(SlotSet.from_bitmap)
@@ -60,20 +59,12 @@ class PartRequest(NamedTuple):
     imported: SlotSet | None = None
     excluded: Sequence[bytes] = ()
     argument: Any = None
-    revision: int = 0  # of the query
-
-    @property
-    def may_be_too_new(self) -> bool:
-        return self.argument is not None or self.revision > 0
+    revision: int = 0  # Remove in 0.16: only 0.14 sends it, and refuses a few queries without it
 
     def encode(self) -> bytes:
-        """Encodes the request. Earlier releases refuse a revision, and the oldest an argument too."""
-        bitmap = None if self.imported is None else self.imported.bitmap()
-        if self.revision:
-            return pack((bitmap, self.excluded, self.argument, self.revision))
-        if self.argument is not None:
-            return pack((bitmap, self.excluded, self.argument))
-        return b"" if bitmap is None else pack((bitmap, self.excluded))
+        if self == _OWN_SLOTS:
+            return b""
+        return pack((None if self.imported is None else self.imported.bitmap(), *self[1:]))
 
     @classmethod
     def decode(cls, data: bytes) -> PartRequest:
@@ -125,8 +116,6 @@ class LocalShard(NamedTuple):
 
     def encoded_part(self, query: Query, client: Client, argv: list[bytes], wanted: bytes) -> Steps[bytes]:
         start_s, request = monotonic(), PartRequest.decode(wanted)
-        if request.revision != query.revision:
-            raise OldNodeError
         slots, *others = yield from self.part(query, client, argv, request, deadline_of(query))
         if monotonic() - start_s < SLICE_S:  # what is made quickly is small
             reply = bulk(pack([slots.bitmap(), *others]))
@@ -277,7 +266,7 @@ class ClusterShards:
         if len(primaries) < len(self._shard.core.state.slot_owners()) and not self._query.allows_partial:
             return False
         self._parts, self._imported, self._refusal, self._received = kept, {}, INCOMPLETE, None
-        request = PartRequest(None, (), argument, self._query.revision)
+        request = PartRequest(argument=argument)
         if (yield from self._ask_all(dict.fromkeys(primaries, request), kept)) != _ALL_SLOTS:
             return False
         moving: dict[str, list[int]] = {}
@@ -323,8 +312,9 @@ class ClusterShards:
                 if not reply.startswith(b"-"):
                     bitmap, migrating, reported, content = yield from unpacked_bulk(reply, self._charge)
                     parts[node] = ShardResult(_slots_in(bitmap), migrating, reported, content)
-                elif wanted[node].may_be_too_new and reply[1:].startswith(_OF_OLD_NODES):
-                    raise OldNodeError
+                elif reply.startswith(_WANTS_REVISION) and not wanted[node].revision:  # Remove in 0.16: 0.14
+                    wanted[node] = wanted[node]._replace(revision=1)
+                    calls.send(node, command([name, PART, wanted[node].encode(), self._version, *args]))
                 else:
                     self._refused(node, reply[1:-2])
             self._late |= calls.awaited

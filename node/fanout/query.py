@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, Protocol
 
-from node.base.errors import CommandError
 from node.base.steps import Steps
 from node.client.client import Client
 
@@ -33,11 +32,6 @@ class KeyScope:
     argument: Any = None
 
 
-class OldNodeError(CommandError):
-    def __init__(self) -> None:
-        super().__init__(b"ERR A primary runs another version of Shoal: finish the upgrade, then retry")
-
-
 class Shards(Protocol):
     """The nodes that a query asks. `is_partial`: a part was left out in some round."""
 
@@ -48,7 +42,7 @@ class Shards(Protocol):
         """Whether a round may have more than one part."""
 
     def ask(self, argument: Any = None, keeps: Callable[[Any], bool] | None = None) -> Steps[list[Any]]:
-        """Runs a round, and returns its parts. Raises OldNodeError if a node takes no argument.
+        """Runs a round, and returns its parts.
 
         A part of the previous round that the query `keeps` may be returned instead of a new one.
         """
@@ -67,13 +61,6 @@ class _ShardedQuery(Protocol):
     @property
     def allows_partial(self) -> bool:
         """Whether a part that is missing or late is left out. If not, it is an error."""
-
-    @property
-    def revision(self) -> int:
-        """0, unless an earlier release would accept the request and read it differently.
-
-        Nodes exchange parts only if they agree on it. It is 1 for meanings that 0.12 introduced.
-        """
 
     def part(self, client: Client, scope: KeyScope) -> Steps[Any]:
         """Computes this node's part, which msgpack must be able to encode."""

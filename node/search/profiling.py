@@ -46,7 +46,6 @@ class ProfileQuery:
         if isinstance(self._query, AggregateQuery) and self._query.has_cursor:
             raise CommandError(b"FT.PROFILE does not support WITHCURSOR")
         self.timeout_ms, self.allows_partial = self._query.timeout_ms, self._query.allows_partial
-        self.revision = self._query.revision
         self._parsing_ms = _since(self._start_s)
 
     def part(self, client: Client, scope: KeyScope) -> Steps[tuple[Any, Profile]]:

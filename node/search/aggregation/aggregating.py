@@ -10,7 +10,7 @@ from node.base.integers import INT64_MAX
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
 from node.config.table import SEARCH_MAX_AGGREGATE_RESULTS
-from node.fanout.query import KeyScope, OldNodeError, Shards
+from node.fanout.query import KeyScope, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import integer
 from node.search.aggregation.cursors import Cursor, Paging
@@ -52,22 +52,10 @@ class PipelineQuery:
     def allows_partial(self) -> bool:
         return self._options.allows_partial
 
-    @property
-    def revision(self) -> int:
-        return self._options.revision
-
     def trace(self) -> list[Any]:
         """Returns the list that gets the iterators of the next part."""
         self._options.traces = []
         return self._options.traces
-
-    def _differs_from_earlier_releases(self) -> bool:
-        return self._options.differs_from_earlier_releases or self._plan.computes_with_json
-
-    def _round(self, scope: KeyScope) -> RoundRequest:
-        if scope.argument is None and self._differs_from_earlier_releases():
-            raise OldNodeError
-        return RoundRequest.of(scope)
 
     def _signed(self, part: Any) -> Any:
         """Columns go by numbers, which mean the same only to nodes that agree on the schema."""
@@ -178,7 +166,7 @@ class AggregateQuery(PipelineQuery):
     # On each node
 
     def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
-        plan, wanted, budget = self._plan, self._round(scope), self._budget
+        plan, wanted, budget = self._plan, RoundRequest.of(scope), self._budget
         if wanted.goal < RANKS:
             return (yield from wanted.scoring_part(self._index, self._tree, self._options, scope, budget))
         section, unread = self._first_section(wanted)
@@ -217,17 +205,10 @@ class AggregateQuery(PipelineQuery):
         cursor = Cursor(client.user, self._schema.identity, encoder_for(client), argv, paging, charge)
         is_deep = sum(start for start, _ in self._bounds) >= DEEP_OFFSET
         cursor.has_rows = self._has_groups or (self._paging is None and not is_deep)
-        try:
-            if SCORE in self._plan.read_names and (shards.are_several or not cursor.has_rows):
-                cursor.statistics = yield from gather_statistics(shards, self._tree, self._options)
-            wanted = RoundRequest(ROWS if cursor.has_rows else RANKS, cursor.statistics)
-            parts = yield from shards.ask(wanted)
-        except OldNodeError:
-            if self._differs_from_earlier_releases():
-                raise
-            cursor.has_rows, wanted = True, RoundRequest()
-            parts = yield from shards.ask()
-        tables, totals = yield from self._results(wanted, parts)
+        if SCORE in self._plan.read_names and (shards.are_several or not cursor.has_rows):
+            cursor.statistics = yield from gather_statistics(shards, self._tree, self._options)
+        wanted = RoundRequest(ROWS if cursor.has_rows else RANKS, cursor.statistics)
+        tables, totals = yield from self._results(wanted, (yield from shards.ask(wanted)))
         cursor.total = totals.passed if self._counts and totals.passed is not None else totals.found
         if encoder_for(client).version == 2 and not (self._counts or self._plan.is_arranged):
             cursor.total = min(cursor.total, 1)  # as in Redis, which starts its reply after the first row

@@ -14,7 +14,7 @@ from node.base.errors import CommandError
 from node.base.integers import parse_integer
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
-from node.fanout.query import KeyScope, OldNodeError, Shards
+from node.fanout.query import KeyScope, Shards
 from node.resp.encode import bulk, integer
 from node.search.aggregation.aggregating import PipelineQuery, RowTotals
 from node.search.aggregation.plan import PipelinePlan, Section
@@ -203,7 +203,7 @@ class HybridQuery(PipelineQuery):
         plan.follow(request)
 
     def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
-        lists, wanted, plan, budget = [], self._round(scope), self._plan, self._budget
+        lists, wanted, plan, budget = [], RoundRequest.of(scope), self._plan, self._budget
         if wanted.goal < RANKS:
             return (yield from wanted.scoring_part(self._index, self._trees[0], self._options, scope, budget))
         yield from self._index.wait_for(plan.read_names)
@@ -218,14 +218,9 @@ class HybridQuery(PipelineQuery):
 
     def run(self, client: Client, shards: Shards) -> Steps[bytes]:
         statistics, budget = None, self._budget
-        try:
-            if shards.are_several:
-                statistics = yield from gather_statistics(shards, self._trees[0], self._options)
-            parts = yield from shards.ask(RoundRequest(ROWS, statistics))
-        except OldNodeError:
-            if self._differs_from_earlier_releases():
-                raise
-            parts = yield from shards.ask()
+        if shards.are_several:
+            statistics = yield from gather_statistics(shards, self._trees[0], self._options)
+        parts = yield from shards.ask(RoundRequest(ROWS, statistics))
         tables = yield from self._combined(self._verified(parts))
         totals, charge, is_partial = (
             RowTotals(sum(table.rows for table in tables)),

@@ -185,7 +185,6 @@ class PipelinePlan:
         self.columns = DOCUMENT + 1
         self.read_names: list[bytes] = []
         self.is_arranged = False
-        self.computes_with_json = False  # other than numbers, which earlier releases read differently
         self._schema, self._params = schema, params
         self._stages: list[Stage] = []
         self._known: dict[bytes, int] = {}
@@ -256,15 +255,11 @@ class PipelinePlan:
         self.read_names.append(name)
         field = self._schema.by_name.get(name)
         if self._schema.is_json and field is not None and field.kind is not FieldType.NUMERIC:
-            return self._read_json(name)
+            return self._new_source(partial(first_values, name))
         number = self._new_source(lambda selection, docs: selection.values(docs, name))
         if name == SCORE:
             self._scores.append(number)
         return number
-
-    def _read_json(self, name: bytes) -> int:
-        self.computes_with_json = True
-        return self._new_source(partial(first_values, name))
 
     def apply(self, text: bytes, name: bytes | None) -> None:
         """Adds an APPLY stage, or without a name a FILTER."""
@@ -335,7 +330,7 @@ class PipelinePlan:
                 raise CommandError(b"Property `%b` not loaded nor in schema" % shown(name))
             self.define(name, self.read(name), is_shown=not is_in_contents)
         elif (source := self._json_sources.get(self._known[name])) is not None:
-            self._known[name] = self._read_json(source)
+            self._known[name] = self._new_source(partial(first_values, source))
         return self._known[name]
 
     def _rank(self, order: Order, target: int) -> int:

@@ -21,7 +21,7 @@ from node.client.registry import Clients
 from node.dataset.changes import EventClass
 from node.dataset.database import can_list
 from node.engine.keyspace.names import free_unrecorded
-from node.fanout.query import KeyScope, OldNodeError, Shards
+from node.fanout.query import KeyScope, Shards
 from node.registry.args import SYNTAX
 from node.resp.encode import OK
 from node.search.index.index import Index
@@ -104,12 +104,9 @@ class Deletions:
 
 
 class BatchQuery:
-    """The `node.fanout.query.Query` that advances `progress`, which only the node that was asked has.
+    """The `node.fanout.query.Query` that advances `progress`, which only the node that was asked has."""
 
-    Earlier releases know no batches: they ask for all keys, and send all.
-    """
-
-    timeout_ms = revision = 0
+    timeout_ms = 0
     allows_partial = False
 
     def __init__(self, index: Index, progress: DeletionProgress | None) -> None:
@@ -119,19 +116,13 @@ class BatchQuery:
     def part(self, _client: Client, scope: KeyScope) -> Steps[Any]:
         view, slots = (yield from self._index.view_for(set, scope)), scope.slots or _ALL_SLOTS
         match scope.argument:
-            case None:
-                _check_memory(self._index)
-                return _read_batch(self._index, slots, int(view.count), 0, _NUMBERS).keys
             case [int(position), int(size)] if 0 <= position < _NUMBERS and 0 < size < _NUMBERS:
                 return _read_batch(self._index, slots, int(view.count), position, size)
         raise CommandError(SYNTAX)
 
     def run(self, _client: Client, shards: Shards) -> Steps[bytes]:
         assert self._progress is not None
-        try:
-            parts = yield from shards.ask((self._progress.position, self._progress.batch_size(self._index)))
-        except OldNodeError:
-            parts = [(keys, 0, 0) for keys in (yield from shards.ask())]
+        parts = yield from shards.ask((self._progress.position, self._progress.batch_size(self._index)))
         self._progress.advance([_Batch(*part) for part in parts])
         return OK
 
@@ -162,7 +153,7 @@ def _read_batch(index: Index, slots: bytes, count: int, position: int, size: int
     """Returns about `size` of the `count` keys in these slots."""
     index.delay_purge()
     documents = index.documents
-    if not count or size == _NUMBERS or (count <= size and _fits_one_batch(index)):
+    if not count or (count <= size and _fits_one_batch(index)):
         return _Batch((count and documents.keys_in(slots, 0, _NUMBERS)) or [], 0, 0)
     keys: list[bytes] = []
     for _ in range(_READS_MAX):

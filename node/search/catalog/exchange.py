@@ -17,7 +17,7 @@ to one random node each second, which answers only if they differ.
 
 Changes run one at a time, under a lock of the whole cluster (the algorithm of Ricart and Agrawala). A node
 takes it with a round whose number is a *ticket*, higher than all that it has seen. A node with a lower ticket
-answers only when it has finished, and says "wait" until then. Older releases answer at once.
+answers only when it has finished, and says "wait" until then.
 
 Flushing one server removes its definitions. A cluster is flushed shard by shard, so each primary reports its
 flush to all nodes. A node that has recent reports of all shards removes the definitions that preceded them.

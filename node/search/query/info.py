@@ -42,7 +42,7 @@ Failure = tuple[int, bytes, bytes]
 class InfoQuery:
     """A `node.fanout.query.Query`. It reports the progress of a long scan, and waits for a short one."""
 
-    timeout_ms = revision = 0
+    timeout_ms = 0
 
     def __init__(self, search: Search, client: Client, argv: list[bytes]) -> None:
         if search.named(argv[1]) is None or client.db.index:

@@ -21,8 +21,6 @@ class QueryOptions:
 
     params: dict[bytes, bytes] = {}
     names_dialect = False
-    differs_from_earlier_releases = False  # in its matches, columns or order, so parts cannot be merged
-    revision = 0  # see `node.fanout.query`
     is_verbatim = False
     has_stop_words = True
     language: str | None = None

@@ -97,7 +97,7 @@ _NEAR = _compile(rb"\s*+@?(LETTER{1,128}|.?)")
 _LAST_WORD = _compile(rb"(LETTER+)[^\w\x80-\xff]*\Z")
 _HAS_VECTOR_CLAUSE = _compile(rb"=>\s*+\[ | \[\s*+(?i:VECTOR_RANGE)")
 _ENDS_INTERSECTION = frozenset(("end", "close", "or", "knn"))
-_DOLLAR, _STAR, _HYPHEN, _BACKSLASH = b"$*-\\"
+_DOLLAR, _STAR, _HYPHEN = b"$*-"
 
 
 def parse_query(text: bytes, schema: Schema, options: QueryOptions) -> QueryNode:
@@ -125,8 +125,7 @@ def _with_parameters(text: bytes, schema: Schema, options: QueryOptions) -> Quer
     parser = _Parser(text, schema, options)
     root = parser.query()
     names = chain(options.params, options.in_fields or ())
-    may_keep = parser.has_vector and not options.differs_from_earlier_releases
-    if may_keep and parser.size + sum(map(len, names)) <= KEPT_BYTES_MAX:
+    if parser.has_vector and parser.size + sum(map(len, names)) <= KEPT_BYTES_MAX:
         if len(schema.trees) == KEPT_MAX:
             schema.trees.clear()
         schema.trees[key] = root, parser.values
@@ -403,10 +402,6 @@ class _Parser:
                 values.append(folded(word))
             elif quoted or other:
                 text, is_pattern = _quoted_tag(quoted) if quoted else self._tag(other, at)
-                if quoted and _BACKSLASH in _ESCAPE_IN_QUOTES.sub(b"", quoted):
-                    self.options.revision, self.options.differs_from_earlier_releases = 1, True
-                elif quoted and not _QUOTED.fullmatch(quoted):
-                    self.options.differs_from_earlier_releases = True
                 values.append(pattern_of(folded(text), b"*") if is_pattern else folded(text.strip()))
             else:
                 values.append(pattern_of(folded(self._wildcards(wildcards)), b"*?"))
@@ -426,7 +421,6 @@ class _Parser:
         is_pattern = _STAR in text and _STAR in _ESCAPE.sub(b"_", text)
         for number, piece in enumerate(pieces):
             if number % 2 and self._is_parameter(piece):
-                self.options.differs_from_earlier_releases |= piece != text.strip(b"*")
                 pieces[number] = escaped(self._value(piece)) if is_pattern else self._value(piece)
             else:
                 literal = self._hyphenated(piece, at) if _HYPHEN in piece else piece

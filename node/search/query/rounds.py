@@ -4,8 +4,6 @@
 2. HIGHEST: the best score, for BM25STD.NORM.
 3. RANKS: the order of the rows without their content, for a deep page or a cursor.
 4. ROWS: whole rows. After RANKS the query runs again among the chosen keys, so each row still matches it.
-
-Earlier releases know only ROWS without an argument, in which each shard scores with its own statistics.
 """
 
 from __future__ import annotations

@@ -68,7 +68,6 @@ class SearchQuery:
             self.trace()
         self.timeout_ms, self.allows_partial = options.timeout_ms, options.allows_partial
         root = parse_query(argv[2], self._index.schema, options)
-        self.revision = options.revision
         self._index.dialects.add(options.dialect)
         if self._filters and type(root) is tree.Nearest:
             root = replace(root, among=tree.And([root.among, *self._filters]))

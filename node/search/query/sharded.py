@@ -13,9 +13,8 @@ from typing import Any
 
 from node.base.steps import Steps, drained
 from node.client.client import Client
-from node.fanout.query import KeyScope, OldNodeError, Shards
+from node.fanout.query import KeyScope, Shards
 from node.search.index.reading import strings_bytes
-from node.search.index.schema import FieldType
 from node.search.query import tree
 from node.search.query.ordering import first_matches
 from node.search.query.rounds import (
@@ -50,17 +49,7 @@ class ShardedSearchQuery(SearchQuery):
             return wanted.scoring_part(self._index, self._tree, self._options, scope, self._budget)
         if wanted.goal == RANKS:
             return self._ranks_part(wanted, scope)
-        if scope.argument is None and self._differs_from_earlier_releases():
-            raise OldNodeError
         return self._rows_part(wanted, scope)
-
-    def _differs_from_earlier_releases(self) -> bool:
-        """Whether their rows have other columns or another order, so that the two cannot be merged."""
-        if self._options.differs_from_earlier_releases or b"EXPLAINSCORE" in self._flags:
-            return True
-        schema = self._index.schema
-        field = schema.by_name.get(self._sort_name or b"")
-        return schema.is_json and field is not None and field.kind is not FieldType.NUMERIC
 
     def _statistics_part(self, wanted: RoundRequest, scope: KeyScope) -> Steps[Any]:
         """Returns the count if it is 0 or 1 and cheap to find, that row, and the statistics."""
@@ -91,32 +80,24 @@ class ShardedSearchQuery(SearchQuery):
 
     def run(self, client: Client, shards: Shards) -> Steps[bytes]:
         statistics = None
-        try:
-            if self._has_scores and shards.are_several and needs_statistics(self._tree, self._options):
-                parts = yield from shards.ask(RoundRequest(STATISTICS))
-                counts = [part[0] for part in parts]
-                if None not in counts and (total := sum(counts)) <= 1:
-                    rows = [row for part in parts for row in part[1]][self._offset :][: self._count]
-                    return (yield from self._encoded(client, total, rows, shards.is_partial))
-                shares = [part[2] for part in parts]
-                statistics = yield from gather_statistics(shards, self._tree, self._options, shares)
-            is_deep = self._offset >= DEEP_OFFSET or (
-                self._count > _LONG_PAGE and b"NOCONTENT" not in self._flags
-            )
-            if is_deep and self._count and self._nearest is None and shards.are_several:
-                total, rows = yield from self._deep_page(shards, statistics)
+        if self._has_scores and shards.are_several and needs_statistics(self._tree, self._options):
+            parts = yield from shards.ask(RoundRequest(STATISTICS))
+            counts = [part[0] for part in parts]
+            if None not in counts and (total := sum(counts)) <= 1:
+                rows = [row for part in parts for row in part[1]][self._offset :][: self._count]
                 return (yield from self._encoded(client, total, rows, shards.is_partial))
-            if statistics is not None:
-                keeps = _is_empty if statistics.highest is None else None  # else the last round was HIGHEST
-                parts = yield from shards.ask(RoundRequest(ROWS, statistics), keeps)
-            else:
-                parts = yield from shards.ask(
-                    RoundRequest() if self._differs_from_earlier_releases() else None
-                )
-        except OldNodeError:
-            if self._differs_from_earlier_releases():
-                raise
-            parts = yield from shards.ask()
+            shares = [part[2] for part in parts]
+            statistics = yield from gather_statistics(shards, self._tree, self._options, shares)
+        is_deep = self._offset >= DEEP_OFFSET or (
+            self._count > _LONG_PAGE and b"NOCONTENT" not in self._flags
+        )
+        if is_deep and self._count and self._nearest is None and shards.are_several:
+            total, rows = yield from self._deep_page(shards, statistics)
+            return (yield from self._encoded(client, total, rows, shards.is_partial))
+        follows_statistics = statistics is not None and statistics.highest is None
+        parts = yield from shards.ask(
+            RoundRequest(ROWS, statistics), _is_empty if follows_statistics else None
+        )
         return (yield from self.reply(client, [part[:2] for part in parts if part[0]], shards.is_partial))
 
     def _deep_page(

@@ -11,7 +11,7 @@ from typing import Any
 from node.base.errors import CommandError
 from node.base.steps import Steps, drained, joined
 from node.client.client import Client
-from node.fanout.query import KeyScope, OldNodeError
+from node.fanout.query import KeyScope
 from node.resp.encode import array, bulk, simple
 from node.search.arguments import Arguments, shown
 from node.search.budget import REPLY_COPIES, Budget
@@ -28,8 +28,6 @@ _TERMS_PER_STEP = 1024
 
 
 class _TermsQuery:
-    revision = 0
-
     def __init__(self, search: Search, client: Client, command: bytes, index: bytes) -> None:
         self._index = search.find(client, command, index)
         self._options = QueryOptions(search.config)
@@ -124,8 +122,6 @@ class SpellCheckQuery(_TermsQuery):
         enc, entries = client.reply, []
         limited = [word for word, fields in self._words.items() if fields is not None]
         in_fields_at = {word: at for at, word in enumerate(limited, len(self._words))}
-        if any(len(similar) < len(self._words) + len(limited) for _, similar in parts):
-            raise OldNodeError
         for at, word in enumerate(self._words):
             counts: Counter[bytes] = Counter()
             for _, similar in parts:

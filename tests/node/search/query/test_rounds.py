@@ -6,9 +6,6 @@ import pytest
 
 from node.base.errors import CommandError
 from node.fanout.query import KeyScope
-from node.search.catalog.definitions import parse_definition
-from node.search.query.options import QueryOptions
-from node.search.query.parser import parse_query
 from node.search.query.rounds import RoundRequest
 
 
@@ -22,31 +19,6 @@ from node.search.query.rounds import RoundRequest
 def test_a_malformed_argument_is_refused(argument):
     with pytest.raises(CommandError):
         RoundRequest.of(KeyScope(argument=argument))
-
-
-@pytest.mark.parametrize(
-    ("tag", "differs"),
-    [
-        (b'*"ab"', True),
-        (b'"ab"*', True),
-        (b"$a $a", True),
-        (rb'"c:\tmp"', True),
-        (rb'"c:\t"*', True),
-        (rb'"c\:\\tmp"', False),
-        (b'"a b"', False),
-        (b"*$a*", False),
-        (b"ab*", False),
-    ],
-)
-def test_tags_that_earlier_releases_take_literally_are_noted(client, tag, differs):
-    definition = b"SCHEMA g TAG v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2"
-    schema, _ = parse_definition(b"i", definition.split())
-    for _ in range(2):  # the tree of a vector query may be kept
-        options = QueryOptions(client.node.config)
-        options.dialect, options.params = 2, {b"a": b"ab"}
-        parse_query(b"@g:{%b}=>[KNN 1 @v $a]" % tag, schema, options)
-        assert options.differs_from_earlier_releases == differs
-        assert options.revision == (rb":\t" in tag)
 
 
 @pytest.fixture
