@@ -705,9 +705,7 @@ class Services:
         from node.proxy.shared_state import SharedState
 
         notes = Notes(self.context.timers, cluster, PROXY_NOTES)
-        shared = SharedState(
-            self.context, cluster=cluster, notes=notes, settings=self.cluster_access.settings
-        )
+        shared = SharedState(self.context, cluster=cluster, notes=notes)
         self.cron.every_second.append(shared.greet)
         return shared
 

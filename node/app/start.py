@@ -21,8 +21,7 @@ from node.net.listen import ListenError
 from node.observe.internal_errors import log_internal_error
 from node.observe.log import open_log
 
-# Tools take the first number, or the third word, for Redis's version. The slash keeps the ctl of 0.5 from
-# expecting that version after an upgrade: it cannot read the line, and then upgrades without checking.
+# Tools take the first number, or the third word, for Redis's version.
 VERSION = f"Shoal/Redis server v={REDIS_VERSION} shoal_version={SHOAL_VERSION} bits=64"
 USAGE = """\
 Usage: shoal-node [/path/to/node.conf] [options] [-]

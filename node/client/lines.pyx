@@ -155,7 +155,7 @@ def sum_shared_output(clients):
 
 
 cpdef bint is_application(Client client) except -1:
-    """Whether the client is not another node. The links of older releases have only their name to show that."""
+    """Whether the client is not another node. Links without a client have only their name to show that."""
     if client.proxy is not None:
         return True
     return not (client.origin_id or client.is_replica or client.from_primary or client.moves_slots or client.name == LINK_NAME)

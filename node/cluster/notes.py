@@ -21,7 +21,7 @@ from node.cluster.service import Cluster
 
 RESEND_MS = 250
 ROUND_TIMEOUT_MS = 2000
-GREETINGS_MAX = 30  # on one link; older releases never answer
+GREETINGS_MAX = 30  # on one link
 
 
 class Notes:

@@ -35,7 +35,7 @@ _UNFORESEEN = (
 )
 _UNKNOWN = (
     b"ERR The script may use the result of PUBLISH, but node %b has not reported its subscribers. "
-    b"Restore that node or upgrade it to Shoal 0.9, or make the call a statement that ignores the result."
+    b"Restore that node, or make the call a statement that ignores the result."
 )
 
 _Process = tuple[str, int | None]  # a node's ID and run

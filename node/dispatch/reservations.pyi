@@ -5,8 +5,6 @@ from node.base.timers import Timers
 from node.client.client import Client
 from node.client.table import ClientTable
 
-PARTS: bytes
-
 class Reservations:
     suspended_slots: set[int]
     def __init__(self, state: ServerState, clients: ClientTable, timers: Timers) -> None: ...

@@ -61,9 +61,6 @@ cdef enum:
     TICK_MS = 100
     EXCLUSIVE = WRITE | MAY_REPLICATE | ADMIN
 
-PARTS = b" PARTS "
-"""In a trunk's challenge, the mark of a node that knows `_PART`. Before 0.14 none did, and they only repeat it."""
-
 cdef Block _WAITING = Block(blocks.POSTPONED, None, None, None, retry=True, may_time_out=False)
 _WAITING.is_counted = False
 

@@ -44,7 +44,6 @@ cdef class Stream:
     cdef void pause(self, bint is_paused) noexcept nogil
     cdef void _grant(self) noexcept nogil
     cdef void flush(self) noexcept nogil
-    cdef bint has_signals(self) noexcept nogil
     cdef int signal(self) except -1 nogil
     cdef int _take_signal(self) except -1 with gil
     cdef void _send_control(self, uint32_t kind, uint32_t value) noexcept nogil
@@ -58,7 +57,6 @@ cdef class Trunk(Client):
     cdef uint32_t _serial  # of the last stream that it has opened
     cdef Header _frame  # the last one received
     cdef size_t _missing  # bytes of that frame's data
-    cdef bint _has_signals
     cdef public bytes challenge
     cdef public object on_open
 

@@ -12,7 +12,7 @@ A frame begins with three big-endian 32-bit words: the stream's index, its seria
     CREDIT  the receiver may send that many more bytes. Each end begins with WINDOW_BYTES.
     END     no more data follows
     CLOSE   the sender has forgotten the stream; the value is a `CloseCode`
-    SIGNAL  a notice for `on_signal` that does not wait behind the stream's data. The first, for no stream, turns them on.
+    SIGNAL  a notice for `on_signal` that does not wait behind the stream's data.
 
 An index is reused at once. The serial number identifies frames for its former stream, which are dropped.
 
@@ -139,13 +139,10 @@ cdef class Stream:
             self.trunk._write_header(self, DATA, size)
             move_output(output, &self.trunk.output, size)
 
-    cdef bint has_signals(self) noexcept nogil:
-        return self._peer is not None or (self.trunk is not None and self.trunk._has_signals)
-
     cdef int signal(self) except -1 nogil:
         if self._peer is not None:
             return self._peer._take_signal()
-        if self.has_signals():
+        if self.trunk is not None:
             self.trunk._write_header(self, SIGNAL, 0)
         return 0
 
@@ -210,9 +207,7 @@ cdef class Trunk(Client):
         self.write(introduction, len(introduction))
         return stream
 
-    def use_signals(self):
-        """For the side that has connected, if the other knows SIGNAL. Before 0.12 it did not."""
-        self._has_signals = True
+    def use_signals(self):  # Remove in 0.16: 0.14 sends no signals until it has received one
         self._write_header(Stream(), SIGNAL, 0)  # no stream has the serial number 0
 
     cdef Stream _add(self, uint32_t index, uint32_t serial):
@@ -256,7 +251,6 @@ cdef class Trunk(Client):
                 if stream != NULL and (<Stream> stream)._inbox.size + (<Stream> stream)._owed + self._missing > WINDOW_BYTES:
                     self._fail()
             elif self._frame.kind == SIGNAL:
-                self._has_signals = True
                 if stream != NULL:
                     (<Stream> stream)._take_signal()
             elif stream != NULL:

@@ -3,8 +3,6 @@
 Every node has a copy in memory, so it lasts for as long as any node runs. Copies are merged by notes on the
 bus. A node *greets* each peer once on every new bus link: it sends all it has, and gets all in return. After
 that it sends only changes. The oldest run ID wins; for counters see `node.proxy.shared_counters`.
-
-Releases before 0.14 also share a few directives in their greetings. Those go to `node.shared_settings`.
 """
 
 from __future__ import annotations
@@ -22,7 +20,6 @@ from node.cluster.notes import Greetings, Notes
 from node.cluster.service import Cluster
 from node.context import NodeContext
 from node.proxy.shared_counters import Counts, SharedCounters
-from node.shared_settings.service import SharedSettings
 
 WAIT_S = 1.0
 
@@ -30,13 +27,9 @@ WAIT_S = 1.0
 class SharedState:
     """Keeps the state that all nodes share. A node without a proxy port creates it at the first note."""
 
-    def __init__(
-        self, context: NodeContext, *, cluster: Cluster, notes: Notes, settings: SharedSettings
-    ) -> None:
-        self._settings = settings
+    def __init__(self, context: NodeContext, *, cluster: Cluster, notes: Notes) -> None:
         self._cluster = cluster
         self._notes = notes
-        self._timers = context.timers
         self._log = context.log
         self._forget()
         cluster.on_routes_changed.append(self._follow)
@@ -52,8 +45,6 @@ class SharedState:
         state = self._cluster.core.state
         if len(state.members) == 1 and not state.me.slots:  # it has left its cluster
             self._forget()
-        elif not self._greetings.by_id:  # older nodes may have directives for one that has just started
-            self._timers.after(0, self.greet)
 
     @property
     def run(self) -> tuple[int, str]:
@@ -111,8 +102,7 @@ class SharedState:
             "run": self.run,
             "generation": self.ledger.generation,
             "counts": self.ledger.sources,
-            "settings": self._settings.for_older_nodes(),
-            "shares_settings": True,
+            "shares_settings": True,  # Remove in 0.16: without it, 0.14 expects directives here
         }
 
     def _send(self, members: Iterable[Member], note: dict[str, Any]) -> None:
@@ -128,7 +118,7 @@ class SharedState:
         sender = member.node_id
         try:
             note = json.loads(payload)
-            self._merge(sender, note)
+            self._merge(note)
         except (ValueError, TypeError, LookupError, AttributeError) as wrong:
             self._log.warning(f"Ignoring a malformed message of node {sender}: {wrong!r}")
             return
@@ -137,7 +127,7 @@ class SharedState:
         elif (greeting := self._greetings.by_id.get(sender)) and greeting.number == note.get("answer"):
             greeting.answered.set()
 
-    def _merge(self, sender: str, note: dict[str, Any]) -> None:
+    def _merge(self, note: dict[str, Any]) -> None:
         is_whole = "run" in note
         if is_whole and note["generation"] > self.ledger.generation:
             self.ledger = SharedCounters(note["generation"])
@@ -147,8 +137,6 @@ class SharedState:
             return
         self._has_heard.set()
         self._run = min(self.run, (int(note["run"][0]), bytes.fromhex(note["run"][1]).hex()))
-        for name, (at_ns, value) in () if "shares_settings" in note else note["settings"].items():
-            self._settings.take_from_older_node(sender, name, int(at_ns), value)
 
 
 def _after(earlier_ns: int) -> int:

@@ -9,8 +9,8 @@ from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.table import BY_NAME, CLIENT_OUTPUT_BUFFER_LIMIT, FT_CONFIG_NAMES
 
-OF_OLDER_RELEASES = frozenset((b"notify-keyspace-events", *FT_CONFIG_NAMES.values()))
-"""Before 0.14 a proxy port set only these. It still does in a cluster with such nodes, Redis or Valkey."""
+SETTABLE_WITH_REDIS = frozenset((b"notify-keyspace-events", *FT_CONFIG_NAMES.values()))
+"""The only directives that a proxy port sets in a cluster with Redis or Valkey nodes."""
 
 _OF_ONE_NODE = re.compile(
     r"""(tls-)?port | bind | bind-source-addr | dir | dbfilename | replicaof | (cluster|replica)-announce-.*

@@ -48,7 +48,7 @@ class StrangerError(ExchangeError):
 
 
 class UnsupportedError(ExchangeError):
-    """The node is Redis, Valkey or an older Shoal."""
+    """The node is Redis or Valkey."""
 
 
 class Message(NamedTuple):

@@ -45,7 +45,7 @@ class _Heard(NamedTuple):
 
 
 class Peers:
-    """`lacking` has the members that have been up without answering: Redis, Valkey and older releases.
+    """`lacking` has the members that have been up without answering: Redis and Valkey.
 
     A new node `is_joining` until it has the entries of a primary, or has waited too long. Then it calls
     `on_joined`.

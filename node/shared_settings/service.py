@@ -30,14 +30,12 @@ from node.context import NodeContext
 from node.resp.encode import error
 from node.shared_settings import edits
 from node.shared_settings.credentials import is_open, keys_in
-from node.shared_settings.directives import OF_OLDER_RELEASES
 from node.shared_settings.edits import Edit, Outcome
 from node.shared_settings.entries import (
     DIRECTIVE,
     KEY,
     USER,
     Entries,
-    Entry,
     changed,
     digest,
     name_of,
@@ -125,7 +123,7 @@ class SharedSettings:
         return Edit(lambda: Outcome({name_of(kind, subject): None}), users=dict)
 
     def lacking(self) -> list[Member]:
-        """The members that are known to be Redis, Valkey or an older release."""
+        """The members that are known to be Redis or Valkey."""
         members = self._cluster.core.state.others()
         return [each for each in members if each.run == 0 or each.node_id in self.peers.lacking]
 
@@ -133,7 +131,7 @@ class SharedSettings:
         """Raises CommandError."""
         if lacking := self.lacking():
             raise CommandError(
-                b"ERR Node %b cannot share users and settings: it is not Shoal 0.14 or later. "
+                b"ERR Node %b cannot share users and settings: it does not run Shoal. "
                 b"Use ctl, or each node's own port." % _address_of(lacking[0]).encode()
             )
 
@@ -264,23 +262,6 @@ class SharedSettings:
         answer = await reach.connections[member].equalize(entries)
         if reason := _first_of(answer.errors, entries):
             reach.errors[member] = reason
-
-    # Releases before 0.14 send a few directives on the bus (`node.proxy.shared_state`)
-
-    def for_older_nodes(self) -> dict[str, tuple[int, str | None]]:
-        """The time and value of each, by directive."""
-        names = {name_of(DIRECTIVE, each) for each in OF_OLDER_RELEASES} & self.local.entries.keys()
-        return {
-            parts_of(name)[1].decode(): (entry.time_ns, entry.value)
-            for name in names
-            if (entry := self.local.entries[name]).value is not None and self.local.state_of(name) == "same"
-        }
-
-    def take_from_older_node(self, node_id: str, directive: str, at_ns: int, value: str) -> None:
-        name = name_of(DIRECTIVE, directive.encode())
-        known = self.local.entries.get(name)
-        if directive.encode() in OF_OLDER_RELEASES and (known is None or at_ns > known.time_ns):
-            self.local.merge({name: Entry(0, at_ns, node_id, "a client", value.encode().decode("latin-1"))})
 
 
 def _first_of(errors: dict[str, str], entries: Entries) -> str:

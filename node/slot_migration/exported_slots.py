@@ -8,7 +8,7 @@ replication stream:
     CLUSTER SYNCSLOTS LEAVING [<first> <last> …]
 
 Each announcement replaces the previous one. It is repeated every second for replicas that have just synced,
-and is sent only if all replicas are Shoal nodes. Older releases ignore it.
+and is sent only if all replicas are Shoal nodes.
 """
 
 from __future__ import annotations

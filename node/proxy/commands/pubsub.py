@@ -8,7 +8,7 @@ from node.proxy.sessions.handlers import gathers
 from node.resp.encode import array, bulk, integer
 
 _UNKNOWN_PATTERNS = (
-    b"-ERR The patterns cannot be counted, because Redis, Valkey and older Shoal nodes do not list theirs. "
+    b"-ERR The patterns cannot be counted, because Redis and Valkey do not list theirs. "
     b"Use each node's own port.\r\n"
 )
 

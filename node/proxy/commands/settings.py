@@ -7,7 +7,7 @@ from node.config.redis_modules import from_older_form
 from node.config.table import FT_CONFIG_NAMES
 from node.proxy.commands.survey import Survey, replies_of, sending, surveys
 from node.resp.encode import OK
-from node.shared_settings.directives import OF_OLDER_RELEASES
+from node.shared_settings.directives import SETTABLE_WITH_REDIS
 from node.shared_settings.edits import Edit
 
 
@@ -30,7 +30,7 @@ async def _change_users(survey: Survey, argv: list[bytes]) -> bytes:
 async def _set(survey: Survey, argv: list[bytes]) -> bytes:
     edit = survey.deps.settings.edit_of(b"CONFIG|SET", argv[2:])
     return await _change(
-        survey, edit, argv if {arg.lower() for arg in argv[2::2]} <= OF_OLDER_RELEASES else None
+        survey, edit, argv if {arg.lower() for arg in argv[2::2]} <= SETTABLE_WITH_REDIS else None
     )
 
 

@@ -14,7 +14,7 @@ it on all of them**:
 The first attempt assumes that no key moves. It neither waits for MIGRATE nor seals, and is void if a slot
 turns out to be open or a key arrives behind a fence.
 
-Redis, Valkey and older releases lack _COVERAGE. Their slots are taken from this node's view of the cluster.
+Redis and Valkey lack _COVERAGE. Their slots are taken from this node's view of the cluster.
 """
 
 from __future__ import annotations
@@ -37,9 +37,6 @@ from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_
 from node.resp.encode import OK, ONE, array, command
 
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
-_OLD_NODE = (
-    b"-CLUSTERDOWN A slot is moving key by key at a node before Shoal 0.12. Finish that move first\r\n"
-)
 _PARTLY_DONE = b"-UNCONFIRMED Not every shard has confirmed the change. Repeat the request. "
 
 
@@ -55,9 +52,6 @@ class Answer(NamedTuple):
 
 class _RetryError(Exception):
     """The attempt has failed, but the next may succeed."""
-
-    def __init__(self, last_reply: bytes = _NOT_SERVED) -> None:
-        self.last_reply = last_reply
 
 
 class _NewImporterError(Exception):
@@ -96,14 +90,14 @@ class Sweep:
                 return await self._attempt(is_change=is_change)
             except _NewImporterError:
                 continue
-            except _RetryError as failed:
-                last_reply = failed.last_reply
+            except _RetryError:
+                pass
             finally:
                 while self._fenced:
                     self._fenced.popitem()[0].tell(self._requests.unfence, 1)
             budget.left_s = deadline_s - trio.current_time()
             if not await self._cluster.sender.pause(self._cluster.pool, budget):
-                raise PartFailedError(last_reply)
+                raise PartFailedError(_NOT_SERVED)
 
     async def _attempt(self, *, is_change: bool) -> list[Answer]:
         topology = self._cluster.topology
@@ -159,16 +153,9 @@ class Sweep:
             raise _NewImporterError
         if not moves.keys() <= answers.keys():
             raise _NewImporterError if len(self._importers) > known else _RetryError
-        for link in map(self._cluster.pool.links.get, moves if self._uses_keys else ()):
-            if link is not None and link.is_native and not self._stops_keys(link):
-                raise _RetryError(_OLD_NODE)
         former = self._importers - self._holders - moves.keys()  # one of them may be a replica by now
         self._nodes = [node for node in self._nodes if answers[node].slots or node not in former]
         return moves
-
-    def _stops_keys(self, link: PoolLink) -> bool:
-        """DRAIN and SEAL came with the same release as signals."""
-        return self._uses_keys and link.has_signals()
 
     async def _ask_all(self, ask: Callable[[PoolLink], Awaitable[Answer]]) -> dict[Address, Answer]:
         """Raises _RetryError unless all nodes answer, and cover every slot exactly once."""
@@ -203,7 +190,7 @@ class Sweep:
             link = await self._link_to(node)
             if link.is_native:
                 self._fenced[link], steps = b"", [b"FENCE"]
-                if self._stops_keys(link):
+                if self._uses_keys:
                     steps.append(b"DRAIN" if self._expects_moves else b"ARRIVALS")
                 replies = await self._call(link, [self._encode_step(step) for step in steps])
                 if b"ARRIVALS" in steps:
@@ -218,7 +205,7 @@ class Sweep:
         """Asks for the node's slots, and seals its fence if it has one."""
         if not link.is_native:
             return Answer(OK, self._slots_of(link.node), {}, None, array([]))
-        seal = [self._encode_step(b"SEAL")] if self._is_fenced(link) and self._stops_keys(link) else []
+        seal = [self._encode_step(b"SEAL")] if self._is_fenced(link) and self._uses_keys else []
         coverage, *held = await self._call(link, [self._requests.encode(b"_COVERAGE"), *seal])
         if held not in ([], [ONE]):
             raise NoLinkError  # the fence has expired

@@ -16,9 +16,7 @@ from node.registry.command import Command
 from node.resp.encode import OK, ONE
 
 _UNKNOWN_COMMAND = b"-ERR unknown command"
-_NO_PUSHES = (
-    b"ERR On a proxy port, REDIRECT in RESP2 needs Shoal 0.12 on every primary. Upgrade %b, or use RESP3."
-)
+_NO_PUSHES = b"ERR On a proxy port, REDIRECT in RESP2 needs Shoal on every primary. Replace %b, or use RESP3."
 
 
 @serves(b"CLIENT|TRACKING")
@@ -59,12 +57,12 @@ async def _find(survey: Survey, target_id: int) -> PoolLink:
     if not found:  # only now is a silent node worth waiting for
         silent, survey.silent = survey.silent, []
         answers += await survey.ask(silent, ask)
-    older = [each for each in answers if each.reply.startswith(_UNKNOWN_COMMAND)]
-    if survey.client.protocol == 2 and (primaries := [each.member for each in older if each.member.slots]):
+    foreign = [each for each in answers if each.reply.startswith(_UNKNOWN_COMMAND)]
+    if survey.client.protocol == 2 and (primaries := [each.member for each in foreign if each.member.slots]):
         raise CommandError(_NO_PUSHES % name_of(primaries[0]))
     if found and not found[0].closing:
         return found[0]
-    replies_of([each for each in answers if each not in older])
+    replies_of([each for each in answers if each not in foreign])
     if survey.silent or found:
         raise CommandError(b"TRYAGAIN The client to redirect to may be on a node that has not answered")
     raise CommandError(NO_TARGET)

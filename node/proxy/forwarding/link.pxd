@@ -61,7 +61,6 @@ cdef class Link(Client):
     cdef public object node, pool
     cdef public bint was_ready  # its pool has offered it for requests
     cdef readonly bint is_native
-    cdef bint takes_parts  # its node knows `_PART`
     cdef bint is_in_transaction  # its far end may be queueing requests, until the receiver sends EXEC or DISCARD
     # For request_order.pyx
     cdef bint takes_batches, is_listed, has_grant
@@ -78,7 +77,6 @@ cdef class Link(Client):
     cpdef connect(self, Connections loop, int fd, socket, Client origin)
     cpdef retire(self)
     cpdef report_loss(self)
-    cdef bint can_signal(self) noexcept nogil
     cdef int signal(self) except -1 nogil
     cdef int _buffer_long(self, const char* data, size_t size) except -1 nogil
     cdef int _stream(self, ReplyBatch* place, const char* data, size_t size) except -1 nogil

@@ -160,12 +160,6 @@ cdef class Link(Client):
         if not self.closing:
             self.submit(requests, len(requests), reply_count, UNCLAIMED)
 
-    def has_signals(self):
-        return self.can_signal()
-
-    cdef bint can_signal(self) noexcept nogil:
-        return self.has_stream and (<Stream> self.socket).has_signals()
-
     cdef int signal(self) except -1 nogil:
         """Releases the link's reservation, without a reply."""
         return (<Stream> self.socket).signal()

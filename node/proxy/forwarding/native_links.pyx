@@ -9,7 +9,6 @@ from node.net.streams cimport CloseCode, Stream, Trunk
 
 from functools import partial
 
-from node.dispatch.reservations import PARTS
 
 SELF = ("", 0)
 
@@ -36,7 +35,6 @@ cdef class NativeLinks:
             return None
         cdef Link link = self._new_link(pool, node, client)
         link.connect(self._loop, -1, stream, client)
-        link.takes_parts = node == SELF or PARTS in trunk.challenge
         self.open.add(link)
         return link
 

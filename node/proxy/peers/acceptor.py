@@ -20,7 +20,7 @@ from node.acl.user import DEFAULT, User
 from node.client.client import Client
 from node.config import table as directives
 from node.context import NodeContext
-from node.dispatch.reservations import PARTS, Reservations
+from node.dispatch.reservations import Reservations
 from node.net.streams import Trunk
 from node.proxy.peers.introductions import Introductions
 
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 LINKS = b"SHOAL-LINKS"
 """The option of HELLO, and the beginning of each challenge."""
 CONFIRMED = b"+SIGNALS\r\n"
-"""Before 0.12 it was +OK, and streams had no signals."""
 
+_PARTS = b" PARTS "  # Remove in 0.16: 0.14 sends `_PART` only if the challenge has this in place of a space
 _PROOF_BYTES = 32
 
 
@@ -68,7 +68,7 @@ class Acceptor(Introductions):
             return None
         prefix = challenge_prefix(self._cluster.core.state.me.node_id)
         digest = hmac.digest(self._nonce, b"%d" % client.id, "sha256")
-        return b"%b%b%b%d" % (prefix, digest.hex().encode(), PARTS, client.id)
+        return b"%b%b%b%d" % (prefix, digest.hex().encode(), _PARTS, client.id)
 
     def confirm(self, node_id: str, challenge: bytes) -> None:
         """Turns a connection into a trunk, for a member that has sent its challenge on the bus.

@@ -1,7 +1,7 @@
 """A client's links: at most one to each node, opened when it is first needed.
 
 A *native* link is a stream on the trunk to its node (acceptor.py), or within this node. It is ready at once.
-Redis, Valkey and older Shoal nodes take no trunks. A *plain* link to one of them is a connection that logs in
+Redis and Valkey take no trunks. A *plain* link to one of them is a connection that logs in
 with the client's password, and carries no request before that has succeeded.
 """
 
@@ -25,7 +25,7 @@ from node.context import NodeContext
 from node.net.streams import CloseCode, Stream
 from node.proxy.forwarding.link import Link
 from node.proxy.forwarding.native_links import NativeLinks, ReadyLinks
-from node.proxy.peers.acceptor import CONFIRMED, LINKS, Acceptor, challenge_prefix
+from node.proxy.peers.acceptor import LINKS, Acceptor, challenge_prefix
 from node.proxy.peers.refusals import UNPROVEN_LOGIN
 from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.silence import close_if_blocked
@@ -167,10 +167,9 @@ class LinkManager(NativeLinks):
                 raise NoLinkError(replies[0])
             else:
                 challenge = replies[0][1:-2]
-                answer = await self._prove_membership(link, challenge)
+                await self._prove_membership(link, challenge)
                 trunk = self._trunks[node] = self._acceptor.make_trunk(link, challenge)
-                if answer == [CONFIRMED]:
-                    trunk.use_signals()
+                trunk.use_signals()
         except OSError:
             raise NoLinkError from None
         finally:
@@ -180,8 +179,8 @@ class LinkManager(NativeLinks):
     def _local_host(self) -> str | None:
         return self._config[directives.BIND_SOURCE_ADDR] or None
 
-    async def _prove_membership(self, link: PoolLink, challenge: bytes) -> list[bytes]:
-        """Repeats the challenge on the bus, which may lose it. Returns the answer; raises NoLinkError."""
+    async def _prove_membership(self, link: PoolLink, challenge: bytes) -> None:
+        """Repeats the challenge on the bus, which may lose it, until it is confirmed. Raises NoLinkError."""
         answer: list[bytes] = []
 
         def take(replies: list[bytes] | None) -> None:
@@ -201,7 +200,6 @@ class LinkManager(NativeLinks):
                     await answered.wait()
         if link.closing or not answer:
             raise NoLinkError
-        return answer
 
     async def _open_plain(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
         link = self._new_link(pool, node, client)

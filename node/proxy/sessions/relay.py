@@ -2,7 +2,7 @@
 
 The client subscribes at this node as always. Its relay repeats those subscriptions at all other nodes, on
 links of its own. A node sends messages only while it is a primary (`node.dispatch.channels`), so each comes
-once, and a node that takes over a slot has the subscriptions already. Redis, Valkey and older Shoal nodes
+once, and a node that takes over a slot has the subscriptions already. Redis and Valkey
 treat a relay as any other subscriber. They get a subscription only while they are a *source* of its messages.
 
 Changes travel in rounds, one at a time. The client's confirmations are held until the sources have answered.

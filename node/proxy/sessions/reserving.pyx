@@ -179,8 +179,8 @@ cdef class Reserving(Pieces):
 
     cdef void _ask_to_reserve(self, Part* part) noexcept nogil:
         """Its wait might not be signalled if an earlier request on the link waits already."""
-        part.may_wait = self._is_in_order or not (<Link> part.link).can_signal() or has_items(&(<Link> part.link)._sent)
-        part.is_short = self.buffers.envelope.size and (<Link> part.link).takes_parts
+        part.may_wait = self._is_in_order or has_items(&(<Link> part.link)._sent)
+        part.is_short = self.buffers.envelope.size > 0
         (<Link> part.link).is_in_transaction = self._mode != KEEP
         cdef int reply_count = (self.add_prefix() if part.is_short else self.add_opened(part)) + 1
         if part.is_short:

@@ -52,8 +52,8 @@ cdef bytes _IN_PART = (
 cdef bytes _IN_USE = b"-TRYAGAIN Some keys were in use for longer than cluster-proxy-timeout, so nothing was done\r\n"
 cdef bytes _OTHERS_CHANGED = b" (but some of the keys were changed)\r\n"
 cdef bytes _FOREIGN_OWNER = (
-    b"-CROSSSLOT A transaction across slots needs Shoal 0.9 or newer on their primaries, so nothing was done. "
-    b"Upgrade %b, or give the keys the same hash tag.\r\n"
+    b"-CROSSSLOT A transaction across slots needs Shoal on their primaries, so nothing was done. "
+    b"Replace %b, or give the keys the same hash tag.\r\n"
 )
 
 
@@ -421,12 +421,8 @@ cdef class Scatter(Reserving):
         return self.begin_reserving(WRITE if self._is_write else READ, patience_ms, self._watch is not None)
 
     cdef bint _may_read_at_once(self) noexcept nogil:
-        cdef int number
         if self._is_write or self._watch is not None or self._needs_two_phases:
             return False
-        for number in range(self.part_count()):
-            if not (<Link> self.part(number).link).can_signal():
-                return False
         return self._began_ns >= self._two_phases_until_ns
 
     cdef int _take_kept(self) except -1 nogil:

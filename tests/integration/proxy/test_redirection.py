@@ -197,7 +197,7 @@ def test_a_redis_primary_serves_only_resp3_and_says_so(free_port):
         assert [ask(new, *tracking, target_id), ask(new, "GET", "a")] == [b"OK", None]
         setup.nodes[0].call("SET", "a", 1)
         assert target.read_response() == [b"message", CHANNEL, [b"a"]]
-        with pytest.raises(redis.ResponseError, match=r"needs Shoal 0\.12 on every primary"):
+        with pytest.raises(redis.ResponseError, match=r"needs Shoal on every primary"):
             ask(old, *tracking, target_id)
         for connection in (target, old, new):
             connection.disconnect()

@@ -6,7 +6,6 @@ import random
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -15,7 +14,6 @@ from waiting import wait_until
 from .conftest import running
 from .test_transactions import ABORTED, INCREMENTS, KEYS, ON, calls, in_order, transaction
 
-EARLIER_RELEASE = ("--loadmodule", str(Path(__file__).with_name("earlier_release.py")))
 SETTLING = [("MGET", *KEYS)] * 20
 """Then a client is no longer new, so the conflicts of others do not make it ask in order."""
 
@@ -214,22 +212,6 @@ def write_and_read_copies(client, chance):
     assert written in (b"OK", 0, 3)
     assert len(set(values)) == 1
     assert count in (0, 3)
-
-
-def test_split_requests_are_isolated_beside_a_node_of_an_earlier_release(start_cluster):
-    cluster = start_cluster(*ON, *EARLIER_RELEASE)
-    assert cluster.admins[2].ask("BE-EARLIER") == b"OK"
-
-    def work(number):
-        chance = random.Random(number)
-        for _ in range(50):
-            write_and_read_copies(clients[number], chance)
-
-    clients = [cluster.connect(number) for number in range(4)]
-    with ThreadPoolExecutor(len(clients)) as pool:
-        list(pool.map(work, range(len(clients))))
-    assert calls(cluster.admins[2], "_multi") >= 450, "three requests, 50 times, from three other nodes"
-    assert calls(cluster.admins[0], "_multi") < 450
 
 
 @pytest.mark.parametrize("workers", ["1", "3"])

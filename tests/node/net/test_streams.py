@@ -44,11 +44,10 @@ def test_frames_for_a_closed_stream_do_not_reach_its_successor(peer):
     assert peer.received() == frame(DATA, b"+PONG\r\n", serial=2)
 
 
-@pytest.mark.parametrize("knows_signals", [False, True])
-def test_a_wait_is_signalled_only_to_a_node_that_knows_signals(peer, client, knows_signals):
+def test_a_wait_is_signalled(peer, client):
     client.call("CLIENT", "PAUSE", 600_000, "WRITE")
-    peer.send(frame(SIGNAL, 0, serial=0) * knows_signals + opening(peer) + frame(DATA, b"SET key 1\r\n"))
-    assert peer.received() == frame(SIGNAL, 0) * knows_signals
+    peer.send(opening(peer) + frame(DATA, b"SET key 1\r\n"))
+    assert peer.received() == frame(SIGNAL, 0)
 
 
 def test_a_refused_stream_runs_nothing(peer, client):
