@@ -136,10 +136,6 @@ cdef class Client:
         """Records that `key` changed; `event` is the name used in keyspace notifications."""
         self.changes.log.append((kind, event, key, self.db.index))
 
-    def changed_in(self, db, kind, bytes event not None, bytes key not None):
-        """Like `changed`, for a key in another database."""
-        self.changes.log.append((kind, event, key, db.index))
-
     def rewrite(self, *commands):
         """Propagates these commands (possibly none) instead of the running one, which has recorded its changes."""
         assert self.changes.log, "only a command that changed something is propagated"
@@ -148,10 +144,6 @@ cdef class Client:
     def read(self, key):
         """The value of a key, for reading."""
         return self.db.read(key, self.db.key_slot(key), self.now_ms)
-
-    def inspect(self, key):
-        """Like `read`, for introspection: a missing key triggers no notification."""
-        return self.db.inspect(key, self.db.key_slot(key), self.now_ms)
 
     def peek(self, key):
         """The value of a key, without counting a hit or a miss."""
@@ -162,24 +154,6 @@ cdef class Client:
         return self.db.remove(key, self.db.key_slot(key))
 
     # Its state
-
-    @property
-    def password(self):
-        """`password_hash`, by the name that modules know."""
-        return self.password_hash
-
-    @password.setter
-    def password(self, bytes value):
-        self.password_hash = value
-
-    @property
-    def secret(self):
-        """`plain_password`, by the name that modules know."""
-        return self.plain_password
-
-    @secret.setter
-    def secret(self, bytes value):
-        self.plain_password = value
 
     @property
     def last_command(self):

@@ -99,16 +99,10 @@ class Database(Keyspace):
 
     def read(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """The value a client reads, None when there is none; counts a hit or a miss."""
-        value = self.inspect(key, slot, now_ms)
-        if value is None:
-            self.changes.missed(self.index, key)
-        return value
-
-    def inspect(self, key: bytes, slot: int, now_ms: int) -> Value | None:
-        """Like `read`, for introspection: a missing key triggers no notification."""
         value = self.peek(key, slot, now_ms)
         if value is None:
             self.misses += 1
+            self.changes.missed(self.index, key)
         else:
             self.hits += 1
         return value
@@ -317,11 +311,8 @@ class Database(Keyspace):
                 raise CommandError(NO_MEMORY_FOR_COMMAND)
         return keys
 
-    def slot_batches(self, slot: int, on_uncopied: object = None) -> Iterator[list[bytes]]:  # noqa: ARG002
-        """The keys of a slot, which may change meanwhile: see `name_batches`.
-
-        Modules of 0.12 may pass `on_uncopied`. It is never called, since every name is copied.
-        """
+    def slot_batches(self, slot: int) -> Iterator[list[bytes]]:
+        """The keys of a slot, which may change meanwhile: see `name_batches`."""
         return name_batches(lambda: self.slots[slot], _BATCH_KEYS)
 
     def partitions(self) -> Iterator[Partition]:

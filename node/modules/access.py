@@ -1,57 +1,56 @@
 """The `call` that a module's handler gets, and its databases.
 
-They pass everything on to the node's own, except that values are the collections of `node.modules.values`,
-which stay connected to their keys, and that changes are recorded (`node.modules.writes`).
+Values are the collections of `node.modules.values`, which stay connected to their keys. Changes are recorded
+(`node.modules.writes`).
 """
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator
 from functools import cached_property
-from typing import Any, cast
 
 from node.base.integers import INT64_MAX, INT64_MIN
+from node.base.size_limits import Limits
 from node.client.client import Client
+from node.dataset.changes import EventClass
 from node.dataset.database import Database, Value
-from node.engine.hashes.common import expire_fields
-from node.engine.permissions import PermissionCache
 from node.modules.collection import Collection, OwningKey
-from node.modules.legacy import LegacyDatabase, Transport
 from node.modules.strings import as_bytes
-from node.modules.values import BY_TYPE_NAME, Hash, Opaque
+from node.modules.values import BY_TYPE_NAME, Opaque
 from node.modules.writes import WRITES
-from node.resp.encode import RESP2, RESP3, Encoder
+from node.resp.encode import Encoder
 
 
-class ModuleDatabase(LegacyDatabase):
+class ModuleDatabase:
     """A database during one command. Within the command, a key always gives the same collection.
 
     A value is `bytes`, an `int` or a collection. `slot` is the key's slot, and times are Unix milliseconds.
     In an unsharded database `slot` is ignored, so that a module works there unchanged.
     """
 
-    __slots__ = ("_collections",)
+    __slots__ = ("_collections", "_db", "index", "key_slot")
 
     def __init__(self, db: Database) -> None:
-        self._db = db
+        self._db, self.index, self.key_slot = db, db.index, db.key_slot
         self._collections: dict[bytes, Collection] = {}
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._db, name)
 
     def _own(self, slot: int) -> int:
         return self._db.only_slot if self._db.is_unsharded else slot
 
     # Reading
 
+    @property
+    def count(self) -> int:
+        """The number of keys, including expired ones."""
+        return int(self._db.count)
+
+    def keys(self) -> Iterator[bytes]:
+        """Every key, including expired ones. The database must not change during iteration."""
+        return self._db.keys()
+
     def read(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """The key's value; counts a hit or a miss."""
         return self._shown(key, self._db.read(key, self._own(slot), now_ms))
-
-    def inspect(self, key: bytes, slot: int, now_ms: int) -> Value | None:
-        """Like `read`, but a miss triggers no notification."""
-        return self._shown(key, Database.read(self._db, key, self._own(slot), now_ms))
 
     def peek(self, key: bytes, slot: int, now_ms: int) -> Value | None:
         """Like `read`, without counting."""
@@ -92,10 +91,6 @@ class ModuleDatabase(LegacyDatabase):
     def put(self, key: bytes, slot: int, value: Value) -> None:
         """Stores a value and clears the key's expiry time, as SET does."""
         self.adopt(key, slot, value, None)
-
-    def put_all(self, keys: Sequence[bytes], values: Sequence[Value]) -> None:
-        for key, value in zip(keys, values, strict=True):
-            self.put(key, self._db.key_slot(key), value)
 
     def update(self, key: bytes, slot: int, value: Value) -> None:
         """Stores a value and keeps the key's expiry time."""
@@ -170,32 +165,32 @@ class ModuleDatabase(LegacyDatabase):
             self._db.set_expiry(key, deadline_ms)
         WRITES.mark_changed(self._db, key)
 
-    def set_field_deadline(self, key: bytes, value: Hash, field: bytes, deadline_ms: int) -> None:  # noqa: ARG002
-        """The same as `value.set_deadline`."""
-        value.set_deadline(field, deadline_ms)
-
-    def expire_fields(
-        self, key: bytes, slot: int, now_ms: int, limit: int = sys.maxsize, named: Iterable[bytes] = ()
-    ) -> bool:
-        """Removes up to `limit` expired fields of a hash; returns whether the key went with the last one.
-
-        If any fields are `named`, all expired ones are removed.
-        """
-        expire_fields(self._db, key, now_ms, sys.maxsize if named else limit)
-        return self._db.peek(key, self._own(slot), now_ms) is None
-
 
 class ModuleCall:
-    """The context of a module's running command; it has all attributes of `node.client.client.Client`."""
-
-    is_confined = False  # see `node.modules.confinement`
+    """The context of a module's running command. `client` is internal, and may change with any version."""
 
     def __init__(self, call: Client) -> None:
         self.client = call
         self._databases: dict[Database, ModuleDatabase] = {}
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.client, name)
+    @property
+    def now_ms(self) -> int:
+        return self.client.now_ms
+
+    @property
+    def slot(self) -> int:
+        """The slot of the request's first key."""
+        return self.client.slot
+
+    @property
+    def limits(self) -> Limits:
+        """The thresholds of compact encodings, for the methods that change a collection."""
+        return self.client.limits
+
+    @property
+    def reply(self) -> Encoder:
+        """The encoder for the client's protocol."""
+        return self.client.reply
 
     @property
     def db(self) -> ModuleDatabase:
@@ -204,10 +199,6 @@ class ModuleCall:
     @db.setter
     def db(self, db: ModuleDatabase) -> None:
         self.client.db = self.client.databases[db.index]
-
-    @property
-    def session(self) -> Session:
-        return Session(self)
 
     @cached_property
     def databases(self) -> list[ModuleDatabase]:
@@ -221,6 +212,10 @@ class ModuleCall:
     def _wrap(self, db: Database) -> ModuleDatabase:
         return ModuleDatabase(db)
 
+    def changed(self, kind: EventClass, event: bytes, key: bytes) -> None:
+        """Records that a key has changed; `event` is the name in keyspace notifications."""
+        self.client.changed(kind, event, key)
+
     def rewrite(self, *commands: list[bytes]) -> None:
         """Propagates these commands (possibly none) instead of the running one, which has changed a key."""
         WRITES.record(self.client.changes)
@@ -230,10 +225,6 @@ class ModuleCall:
         """The value of any key of the request; counts a hit or a miss."""
         return self.db.read(key, self.db.key_slot(key), self.client.now_ms)
 
-    def inspect(self, key: bytes) -> Value | None:
-        """Like `read`, but a miss triggers no notification."""
-        return self.db.inspect(key, self.db.key_slot(key), self.client.now_ms)
-
     def peek(self, key: bytes) -> Value | None:
         """Like `read`, without counting."""
         return self.db.peek(key, self.db.key_slot(key), self.client.now_ms)
@@ -241,54 +232,3 @@ class ModuleCall:
     def remove(self, key: bytes) -> Value | None:
         """Removes any key of the request and returns its value."""
         return self.db.remove(key, self.db.key_slot(key))
-
-
-class Session:
-    """`call.session` of earlier releases: forwards to the client. Sessions of the same client are equal."""
-
-    call: ModuleCall
-    _client: Client
-
-    def __init__(self, call: ModuleCall) -> None:
-        vars(self).update(call=call, _client=call.client)
-
-    def __getattr__(self, name: str) -> Any:
-        if self.call.is_confined:
-            return getattr(self.call, name)
-        return getattr(self._client, name)
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        setattr(self._client, name, value)
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Session) and other._client is self._client
-
-    def __hash__(self) -> int:
-        return self._client.id
-
-    @property
-    def database(self) -> ModuleDatabase:
-        return self.call.db
-
-    @property
-    def transport(self) -> Transport:
-        return Transport(cast(Client, self.call) if self.call.is_confined else self._client)
-
-    @property
-    def speaks(self) -> Encoder:
-        return RESP3 if self._client.protocol == 3 else RESP2
-
-    @property
-    def rights(self) -> PermissionCache | None:
-        return self._client.permissions
-
-    @property
-    def restricted(self) -> bool:
-        return self._client.permissions is not None
-
-    @property
-    def deny_blocking(self) -> bool:
-        return self._client.in_unit
-
-    def update_guard(self) -> None:
-        """Does nothing: a changed attribute takes effect by itself."""

@@ -1,6 +1,6 @@
 """Everything that a module imports from Shoal: see docs/modules.md for how to write one.
 
-These names are stable; other parts of the node may change with any version.
+What that page shows keeps working in the next release; other parts of the node may change with any version.
 
 On a proxy port, `commands.call` of INFO gives the cluster's figures if `INFO` is a string in the module's
 file or an argument of the request. Any command with `needs=Commands` then waits for those figures. In a

@@ -80,14 +80,6 @@ class _CommandRunner:
 _workbench = cache(_CommandRunner)
 
 
-def random_keys(db: Database, count: int) -> list[bytes]:
-    """Returns random keys, which may repeat or be expired; none if the database is empty."""
-    call, reader = Client(0, [db], db.changes, bytearray()), hiredis.Reader()
-    for _ in range(count):
-        reader.feed(_workbench().specs[b"RANDOMKEY"].handler(call, [b"RANDOMKEY"]))
-    return [key for _ in range(count) if (key := reader.gets()) is not None]
-
-
 def _argument(given: bytes | bytearray | float) -> bytes:
     if isinstance(given, bytes | bytearray):
         return bytes(given)

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NoReturn, cast
 
-from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.base.remedies import UNSHARDED
 from node.client.client import Client
@@ -22,11 +21,6 @@ from node.modules.slot_guard import SLOT_MOVES, SlotGuard
 from node.modules.writes import WRITES
 from node.registry.command import Command
 
-_WITHOUT_DATA = frozenset(
-    {"index", "key_slot", "only_slot", "is_unsharded", "is_even", "fields_ms"}
-    | {"limits", "changes", "policy", "uses"}
-)
-_TABLES = frozenset(("slots", "expiries", "deadlines", "field_expiries", "field_deadlines", "at"))
 _NO_SLOT = -1
 
 UNKNOWN_COUNT = (
@@ -38,8 +32,6 @@ UNKNOWN_COUNT = (
 class ConfinedCall(ModuleCall):
     """The call for one request."""
 
-    is_confined = True
-
     def __init__(self, call: Client, command: Command, guard: SlotGuard) -> None:
         super().__init__(call)
         self.reach = reach = Reach(call, command, guard)
@@ -50,16 +42,12 @@ class ConfinedCall(ModuleCall):
     def has_whole_database(self) -> bool:
         return self.client.db is self._whole
 
-    @property
-    def database(self) -> ModuleDatabase:
-        return self.db
-
     def _wrap(self, db: Database) -> ModuleDatabase:
         if db is self._whole:
             if not (db.is_unsharded or self.reach.has_keys):
                 db.policy.count_one_shard_request()
-            return _WholeDatabase(db, self.reach)
-        return cast(ModuleDatabase, _BySlot(ModuleDatabase(db), partial(self.reach.demand, db)))
+            return ModuleDatabase(db)
+        return cast(ModuleDatabase, _ShardedDatabase(ModuleDatabase(db), partial(self.reach.demand, db)))
 
 
 class Reach:
@@ -82,68 +70,34 @@ class Reach:
             b"module, or %b." % (self._command.spec.name.lower(), UNSHARDED)
         )
 
-    def demand(self, db: Database, what: object) -> None:
-        """Raises CommandError unless `what` is a slot, a key or a sequence of keys within reach."""
-        for each in what if isinstance(what, list | tuple) else (what,):
-            slot = db.key_slot(each) if isinstance(each, bytes) else each
-            if not (self.has_keys and isinstance(slot, int) and 0 <= slot < SLOT_COUNT):
-                raise CommandError(self.refusal)
-            if self._served[slot] == SlotMark.SERVED:
-                if self._guard.spans_export(slot):
-                    raise CommandError(WRITES.worded(SLOT_MOVES))
-            elif slot != self.slot:
-                raise CommandError(self.refusal)
-            elif not (isinstance(each, bytes) and (each in self._keys or each in (db.slots[slot] or ()))):
-                raise CommandError(WRITES.worded(SLOT_MOVES))  # the move's other end may have it
+    def demand(self, db: Database, key: object) -> None:
+        """Raises CommandError unless this is a key within reach."""
+        if not (self.has_keys and isinstance(key, bytes)):
+            raise CommandError(self.refusal)
+        slot = db.key_slot(key)
+        if self._served[slot] == SlotMark.SERVED:
+            if self._guard.spans_export(slot):
+                raise CommandError(WRITES.worded(SLOT_MOVES))
+        elif slot != self.slot:
+            raise CommandError(self.refusal)
+        elif key not in self._keys and key not in (db.slots[slot] or ()):
+            raise CommandError(WRITES.worded(SLOT_MOVES))  # the move's other end may have it
 
 
-class _WholeDatabase(ModuleDatabase):
-    """The whole selected database, without its way to the node's parts of the others."""
+class _ShardedDatabase:
+    """Stands in for a database of which the node has a part. Each use of its data must begin with a key."""
 
-    __slots__ = ("_reach",)
-
-    def __init__(self, db: Database, reach: Reach) -> None:
-        super().__init__(db)
-        self._reach = reach
-
-    @property
-    def databases(self) -> NoReturn:
-        raise CommandError(self._reach.refusal)
-
-
-class _BySlot:
-    """Stands in for a database or one of its tables. Each use must begin with a key or a slot."""
-
-    def __init__(self, target: Any, check: Callable[[object], None]) -> None:
+    def __init__(self, target: ModuleDatabase, check: Callable[[object], None]) -> None:
         self._target, self._check = target, check
+        self.index, self.key_slot = target.index, target.key_slot
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._target, name)
-        if name in _WITHOUT_DATA:
-            return found
-        if name in _TABLES:
-            return _BySlot(found, self._check)
         return partial(self._call, found) if callable(found) else self._check(None)
 
     def _call(self, method: Callable[..., Any], /, *args: object, **named: object) -> Any:
-        self._check(args[0] if args else named.get("key", named.get("slot")))
+        self._check(args[0] if args else named.get("key"))
         return method(*args, **named)
-
-    def __getitem__(self, what: object) -> Any:
-        self._check(what)
-        return self._target[what]
-
-    def __contains__(self, what: object) -> bool:
-        self._check(what)
-        return what in self._target
-
-    def __iter__(self) -> Any:
-        return self._check(None)
-
-    __len__ = __iter__
-
-    def __bool__(self) -> bool:
-        return bool(self._target) if isinstance(self._target, ModuleDatabase) else len(self) > 0
 
 
 class UnknownCount:

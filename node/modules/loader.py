@@ -8,7 +8,6 @@ changes nothing.
 
 from __future__ import annotations
 
-import builtins
 import inspect
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -26,13 +25,6 @@ from node.registry.registry import CommandTable
 from node.registry.spec import DECLARED, CommandSpec, Flag, Route
 
 _numbers = count(1)
-
-# Modules for Shoal 0.1 import from these places, which have moved.
-_MOVED = {"node.keyspace.changes": "node.dataset.changes"} | {
-    home: "node.modules.values"
-    for kind in ("arrays", "hashes", "lists", "sets", "streams", "vectors", "zsets")
-    for home in (f"node.values.{kind}", f"node.engine.{kind}.object")
-}
 
 
 class ModuleError(Exception):
@@ -77,7 +69,6 @@ def read(path: Path) -> ModuleFile:
     python.__file__ = str(path)
     # From Python 3.15 on, a traceback warns of a module without a loader.
     python.__spec__ = ModuleSpec(python.__name__, SourceFileLoader(python.__name__, str(path)))
-    python.__dict__["__builtins__"] = {**vars(builtins), "__import__": _import}
     before = len(DECLARED)
     sys.modules[python.__name__] = python
     try:
@@ -89,15 +80,6 @@ def read(path: Path) -> ModuleFile:
         raise
     finally:
         del DECLARED[before:]
-
-
-def _import(
-    name: str, globals: Any = None, locals: Any = None, fromlist: Sequence[str] | None = (), level: int = 0
-) -> ModuleType:
-    """The `import` statement of modules."""
-    if fromlist:
-        name = _MOVED.get(name, name)
-    return builtins.__import__(name, globals, locals, fromlist or (), level)
 
 
 @contextmanager

@@ -68,14 +68,14 @@ class Commands:
     def reply(self, call: ModuleCall, *args: bytes) -> bytes:
         """Like `call`, but returns the raw RESP2 reply, even an error. Raises MisuseError."""
         argv = list(args)
-        WRITES.record(call.changes)
-        if call.changes.log:
+        WRITES.record(call.client.changes)
+        if call.client.changes.log:
             raise MisuseError(f"{self._title} calls commands after changing a key directly")
         command = self._found(argv)
         if not isinstance(call, ConfinedCall):
             return self._run(call, command, argv)
         is_whole, reach = call.has_whole_database, call.reach
-        if needs_other_nodes(command, argv, is_whole, reach.slot, call.served):
+        if needs_other_nodes(command, argv, is_whole, reach.slot, call.client.served):
             advice = remedy(command, b"the module")
             return error(_ONE_SHARD % (self._title.lower().encode(), command.title, advice))
         if command.has_keys and not (reach.has_keys or is_whole):

@@ -49,7 +49,7 @@ def half(call: Call, argv: list[bytes]) -> bytes:
 @command(b"BUG.SINK", arity=1, **ABOUT)
 def add_sink(call: Call, _argv: list[bytes]) -> bytes:
     """Adds a reader of the propagation log that calls a function which a test can break."""
-    call.changes.sinks.append(draw)
+    call.client.changes.sinks.append(draw)
     return OK
 
 

@@ -193,31 +193,13 @@ def test_a_mistake_is_an_error_and_changes_nothing(
 @pytest.mark.parametrize(
     ("expression", "result"),
     [
-        (
-            "call.session.user, call.session.id == call.id, call.session.call is call",
-            (b"default", True, True),
-        ),
-        ("call.session.restricted, call.session.rights, call.session.deny_blocking", (False, None, False)),
-        ("call.session.speaks.version, call.session.database is db", (2, True)),
-        ("setattr(call.session, 'name', b'n'), call.session.update_guard(), call.name", (None, None, b"n")),
-        ("setattr(call, 'password', b''), setattr(call, 'secret', b's'), call.secret", (None, None, b"s")),
-        ("call.session in {call.session}, call.session.transport.descriptor() == call.fd", (True, True)),
-        ("db.deadlines.get(k), k in db.deadlines, len(db.deadlines)", (FAR_MS, True, 1)),
-        (f"db.deadlines.first_due({FAR_MS - 1}), db.deadlines.first_due({FAR_MS})", (None, b"k")),
-        (f"db.deadlines.set(k, {FAR_MS + 1}), db.deadlines.at", (None, {b"k": FAR_MS + 1})),
-        ("k in db.field_deadlines.at, db.fields_ms(5)", (True, 5)),
-        ("db.expire_fields(k, slot, call.now_ms, 1, [b'f'])", False),
-        ("db.random_key(None), db.random_keys(None, 2)", (b"k", [b"k", b"k"])),
-        ("call.databases[1].random_key(None)", None),
-        ("db.is_even, db.is_sparse, db.outgrown(slot)", (True, True, None)),
-        ("db.set_note(k, slot, 7), db.note_of(k, slot)", (None, 7)),
+        ("db.count, list(db.keys()), db.index, db.key_slot(k) == slot", (1, [b"k"], 0, True)),
         ("setattr(call, 'db', call.databases[1]), call.read(k), setattr(call, 'db', db)", (None,) * 3),
-        ("call.changed_in(db, EventClass.HASH, b'hset', k)", None),
         ("list(Set.from_ints([1, 2], L).ints), Set.from_members([b'a'], L).ints", ([1, 2], None)),
         ("(s := Stream()).lag(s.add_group(b'g', 0, 0)), s.groups_by_name()[0][0]", (0, b"g")),
     ],
 )
-def test_names_of_earlier_releases(client: Any, expression: str, result: Any) -> None:
+def test_databases_and_rarely_used_methods(client: Any, expression: str, result: Any) -> None:
     client.call("HSETEX", "k", "PXAT", FAR_MS, "FIELDS", 1, "f", "v")
     client.call("PEXPIREAT", "k", FAR_MS)
     assert client.call("CHANGE", "k", expression) == repr(result).encode()

@@ -298,10 +298,6 @@ cdef class Table:
         """Moves all records of `other` into this table. The tables must have no key in common."""
         absorb(self.data, other.data)
 
-    def long_name_bytes(self):
-        """The size of the names of 2 MB or more. Only modules of 0.12 ask for it."""
-        return sum([len(key) for key in self if len(key) >= 2 << 20])
-
     def table_bytes(self):
         """Memory of the table, without its records."""
         return sizeof(CountedTable) + table_bytes(self.data)

@@ -1,4 +1,4 @@
-"""Modules' commands on a proxy port answer in full or fail. Those of earlier releases declare no route."""
+"""Modules' commands on a proxy port answer in full or fail."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ def declare(name, handler, arity=-1, **more):
 
 declare(b"INDEX", lambda call, argv: number(call.db.index))
 declare(b"COUNT", lambda call, argv: number(call.db.count))
-declare(b"SESSION", lambda call, argv: number(call.session.db.count))
 declare(b"COUNTALL", lambda call, argv: number(sum(db.count for db in call.databases)))
 declare(b"COUNTHERE", lambda call, argv: number(call.db.count), route=Route.HERE)
 declare(b"HAS", lambda call, argv: number(int(call.read(argv[1]) is not None)))
@@ -81,7 +80,6 @@ def check_commands_without_keys(cluster):
         for line, reply in {
             "RUN INCR n": at + 1,
             "COUNT": 1,
-            "SESSION": 1,
             "HAS n": 1,
             "RUN KEYS *": [b"n"],
         }.items():
@@ -99,31 +97,28 @@ def check_commands_with_keys(cluster):
     client.pipeline(("SET", "a", "x", "PXAT", 2**42), ("SET", "{a}2", "y"), ("SET", "b", "z"))
     whole = {
         "call.read(k), call.read(b'{a}2'), run('GET {a}2')": (b"x", b"y", b"y"),
-        "db.deadline(k), db.deadlines[k], db.deadlines.at.get(k), k in db.deadlines": (*[2**42] * 3, True),
-        "db.slot_count(call.slot), len(db.slots[call.slot]), db.index": (2, 2, 0),
-        "db.put_all([], []), db is call.databases[0], bool(db)": (None, True, True),
+        "db.deadline(key=k), db.index, db is call.databases[0], bool(db)": (2**42, 0, True, True),
         "b'redis_version' in run('INFO server')": True,
         "run('CLUSTER COUNTKEYSINSLOT 15495')": 2,
     }
     partial = """
         run('DBSIZE'); run('KEYS *'); run('SCAN 0'); run('RANDOMKEY'); run('FLUSHDB'); db.count;
-        list(db.keys()); list(db.slots); len(db.deadlines); db.random_key(None); call.database.count;
-        call.session.db.count; call.session.transport.db.count
+        list(db.keys())
     """
     elsewhere = """
         run('FLUSHALL'); run('PUBSUB NUMPAT'); run('INFO'); call.databases[0].read(b'b', 3300, 0);
         call.databases[0].deadline(b'b'); call.databases[0].put(b'b', 3300, b''); call.databases[2].count;
-        run('CLUSTER COUNTKEYSINSLOT 3300'); db.databases[0].count
+        run('CLUSTER COUNTKEYSINSLOT 3300')
     """
     for way in (("KEYED", "a"), ("EVAL", "return redis.call('KEYED', KEYS[1], ARGV[1])", 1, "a")):
         for expression, value in whole.items():
             assert client.ask(*way, expression) == repr(value).encode(), expression
         for expression in map(str.strip, f"{partial}; {elsewhere}; call.read(b'b')".split(";")):
             assert "one shard" in str(client.ask(*way, expression)), expression
-        assert unsharded.ask(*way, "run('DBSIZE'), call.database.count, call.read(b'n')") == b"(1, 1, 4)"
+        assert unsharded.ask(*way, "run('DBSIZE'), db.count, call.read(b'n')") == b"(1, 1, 4)"
         assert "one shard" in unsharded.ask(*way, "call.databases[0].count")
-    assert "one shard" in client.ask("KEYLESS", "call.database.count")
-    assert "one shard" in str(unsharded.ask("KEYLESS", "db.databases[0].count"))
+    assert "one shard" in client.ask("KEYLESS", "db.count")
+    assert "one shard" in str(unsharded.ask("KEYLESS", "call.databases[0].count"))
     count_elsewhere = "setattr(call, 'db', call.databases[3]), run('COUNT'), setattr(call, 'db', db)"
     assert "one shard" in str(unsharded.ask("KEYLESS", count_elsewhere))
     assert client.ask("DBSIZE") == 3
@@ -232,7 +227,7 @@ def check_undeclared_keys_while_keys_move_one_by_one(cluster):
     assert source.ask("MIGRATE", "127.0.0.1", cluster.nodes[0].port, "{a}2", 0, 50_000) == b"OK"
     for here, there, value in (("a", "{a}2", b"b'x'"), ("{a}2", "a", b"b'y'")):
         assert client.ask("KEYED", here, "call.read(k)") == value
-        for expression in (f"call.read(b'{there}')", "db.slot_count(call.slot)"):
+        for expression in (f"call.read(b'{there}')", f"db.deadline(b'{there}')"):
             assert "TRYAGAIN" in str(client.ask("KEYED", here, expression)), expression
         assert "one shard" in str(client.ask("KEYED", here, "run('CLUSTER COUNTKEYSINSLOT 15495')"))
     assert "TRYAGAIN" in str(source.ask("STOREBESIDE", "a", "{a}2", "a second copy"))
