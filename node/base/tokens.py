@@ -6,7 +6,6 @@ import re
 
 _SPACE = b" \n\r\t\v\f"
 _ESCAPES = {ord("n"): b"\n", ord("r"): b"\r", ord("t"): b"\t", ord("b"): b"\b", ord("a"): b"\a"}
-_UNESCAPES = {10: b"\\n", 13: b"\\r", 9: b"\\t", 8: b"\\b", 7: b"\\a", ord("\\"): b"\\\\", ord('"'): b'\\"'}
 
 # Runs of ordinary bytes, so that a long value is not walked byte by byte.
 _PLAIN = re.compile(rb"[^ \n\r\t\"'\0]+")

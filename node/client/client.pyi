@@ -85,7 +85,6 @@ class Client:
     in_unit: bool
     has_admitted_keys: bool
     may_block: bool
-    in_subscriber_mode: bool
     blocked: Block | None
     closing: bool
     is_connected: bool

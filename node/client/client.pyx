@@ -222,11 +222,6 @@ cdef class Client:
         """Switches to another protocol version."""
         self.protocol = self.reply_version = encoder.version
 
-    @property
-    def in_subscriber_mode(self):
-        """Whether only a few commands are allowed, because RESP2 messages look like replies."""
-        return self.is_subscribed and self.protocol == 2
-
     def restrict(self, user):
         """Applies the user's current permissions."""
         self.permissions = user.permissions if user.is_restricted else None

@@ -18,9 +18,7 @@ from node.registry.spec import (
     ALLOW_BUSY,
     DENYOOM,
     LOADING,
-    NO_MANDATORY_KEYS,
     NOSCRIPT,
-    SKIP_MONITOR,
     STALE,
     WRITE,
     Route,
@@ -34,9 +32,6 @@ from node.scripting.script_flags import FLAGS
 from node.scripting.service import Scripting
 
 _CATEGORIES = ("scripting",)
-_RUNS = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
-_COST = "Depends on the function"
-_WORST = "We cannot tell how the keys will be used so we assume the worst, "
 _EVERYWHERE = ("request_policy:all_shards", "response_policy:all_succeeded")
 
 

@@ -37,7 +37,6 @@ from node.resp.encode import OK, error
 from node.scripting.service import Scripting
 from node.search.service import Search
 
-_KEYSPACE = ("keyspace",)
 _DESTRUCTIVE = ("keyspace", "dangerous")
 _SHARDS = ("request_policy:all_shards", "response_policy:all_succeeded")
 _SHUTDOWN_OPTIONS = frozenset((b"NOSAVE", b"SAVE", b"NOW", b"FORCE", b"SAFE", b"FAILOVER", b"ABORT"))

@@ -10,9 +10,6 @@ from typing import TypeAlias
 
 String: TypeAlias = bytes | int | bytearray
 
-TYPES = frozenset((bytes, int, bytearray))
-"""The classes of string values."""
-
 
 def as_bytes(value: String) -> bytes:
     """The string as `bytes`, safe to keep."""

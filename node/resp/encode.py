@@ -17,7 +17,6 @@ PONG = b"+PONG\r\n"
 QUEUED = b"+QUEUED\r\n"
 ZERO = b":0\r\n"
 ONE = b":1\r\n"
-EMPTY_BULK = b"$0\r\n\r\n"
 EMPTY_ARRAY = b"*0\r\n"
 CRLF = b"\r\n"
 
