@@ -23,8 +23,8 @@ def start(argv: list[str]) -> int:
         with compact_start():
             from node.app import start as started
         return started.start(argv)
-    except ImportError as failed:  # may also come from a type's commands, which are loaded last
-        print(explain(failed), file=sys.stderr)
+    except ImportError as error:  # may also come from a type's commands, which are loaded last
+        print(explain(error), file=sys.stderr)
         return 1
 
 

@@ -25,8 +25,8 @@ def read_users(path: str, shown: str, rules: RuleParser) -> dict[bytes, User]:
     try:
         with open(path, "rb") as file:
             text = decoded(file.read())
-    except (OSError, ValueError, TextError) as failed:
-        reason = getattr(failed, "strerror", None) or str(failed)
+    except (OSError, ValueError, TextError) as error:
+        reason = getattr(error, "strerror", None) or str(error)
         raise AclFileError(f"Error loading ACLs, opening file '{shown}': {reason}") from None
     users: dict[bytes, User] = {}
     wrong: list[str] = []

@@ -368,8 +368,8 @@ class Acl(Logins):
             raise CommandError(_NO_FILE)
         try:
             users = self._read_file()
-        except AclFileError as wrong:
-            raise CommandError(b"ERR " + str(wrong).encode()) from None
+        except AclFileError as error:
+            raise CommandError(b"ERR " + str(error).encode()) from None
         _call_each(self.on_read, users)
         before, self.users = self.users, users
         self._changed()
@@ -390,8 +390,8 @@ class Acl(Logins):
         try:
             path = self._config.resolve(self._config[ACLFILE])
             write_text(path, saved_text(read_text(path), self.sorted_users()))
-        except OSError as failed:
-            self._log.warning(f"Writing ACL file for ACL SAVE: {failed.strerror}")
+        except OSError as error:
+            self._log.warning(f"Writing ACL file for ACL SAVE: {error.strerror}")
             raise CommandError(_NOT_SAVED) from None
         _call_each(self.on_saved)
 

@@ -145,8 +145,8 @@ class Server:
             elif not port.is_open:
                 try:
                     port.open()
-                except ListenError as failed:
-                    self._log.warning(str(failed))
+                except ListenError as error:
+                    self._log.warning(str(error))
 
     def end_proxy_handshakes(self) -> None:
         port = b":%d" % self._config[directives.CLUSTER_PROXY_TLS_PORT]
@@ -195,8 +195,8 @@ class Server:
             self._log.notice("Removing the unix socket file.")
             try:
                 os.unlink(self._unix_path)
-            except OSError as failed:
-                self._log.warning(f"Error removing the unix socket file: {failed.strerror}")
+            except OSError as error:
+                self._log.warning(f"Error removing the unix socket file: {error.strerror}")
 
     # Connections that have no client yet
 

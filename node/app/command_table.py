@@ -59,8 +59,8 @@ def command_table(
     _load_modules(modules, lines)
     try:
         acl.load_at_start(lines.get("user", ()))
-    except AclFileError as wrong:
-        raise CannotStartError(f"Aborting startup because of ACL errors: {wrong}") from None
+    except AclFileError as error:
+        raise CannotStartError(f"Aborting startup because of ACL errors: {error}") from None
     return table
 
 
@@ -77,8 +77,8 @@ def _load_modules(modules: Modules, lines: Mapping[str, Sequence[ConfigLine]]) -
     for line in {os.path.abspath(line.args[1]): line for line in lines.get("loadmodule", ())}.values():
         try:
             modules.load(line.args[1], line.args[2:], lambda name: _settings_of(name, settings))
-        except ModuleError as wrong:
-            raise ConfigFileError(f"Can't load module: {wrong}", line) from None
+        except ModuleError as error:
+            raise ConfigFileError(f"Can't load module: {error}", line) from None
     for name, line in settings.items():
         if name.partition(b".")[0] not in modules.by_name:
             raise ConfigFileError("This setting belongs to a module that no loadmodule line loads", line)

@@ -122,8 +122,8 @@ class Containment:
         try:
             changed = dict.fromkeys((index, key) for _, _, key, index in changes.log if changes.sinks)
             changes.rewritten = [(index, _recreating(client, index, key)) for index, key in changed]
-        except Exception as failed:  # noqa: BLE001  the changes must not be skipped, whatever the cause
-            self.propagation_failed(failed)
+        except Exception as error:  # noqa: BLE001  the changes must not be skipped, whatever the cause
+            self.propagation_failed(error)
         self.dispatchers[0].apply_changes(client)
 
     def unraisable(self, event: UnraisableHookArgs) -> None:

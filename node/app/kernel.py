@@ -36,8 +36,8 @@ def _disable_huge_pages(log: Log) -> None:
     """Memory is returned in small pages, which the kernel would fill up to huge ones again."""
     try:
         disable_huge_pages()
-    except OSError as failed:
-        log.warning(f"Unable to disable transparent huge pages: {failed.strerror}")
+    except OSError as error:
+        log.warning(f"Unable to disable transparent huge pages: {error.strerror}")
 
 
 class OomScore:
@@ -76,7 +76,7 @@ class OomScore:
             original = int(_SCORE_FILE.read_text()) if self._original is None else self._original
             score = {"no": original, "yes": original + value, "absolute": value}[mode]
             _SCORE_FILE.write_text(str(min(max(score, -_SCORE_MAX), _SCORE_MAX)))
-        except OSError as failed:
-            self._log.warning(f"Unable to write oom_score_adj: {failed.strerror}")
-            raise ConfigError("Failed to set current oom_score_adj. Check server logs.") from failed
+        except OSError as error:
+            self._log.warning(f"Unable to write oom_score_adj: {error.strerror}")
+            raise ConfigError("Failed to set current oom_score_adj. Check server logs.") from error
         self._original = None if mode == "no" else original

@@ -61,8 +61,8 @@ class PidFile:
             with open(self._path, "w", encoding="ascii") as file:
                 file.write(f"{os.getpid()}\n")
             self._written = os.path.isfile(self._path)  # a device, such as /dev/null, must not be removed
-        except OSError as failed:
-            self._log.warning(f"Failed to write PID file: {failed.strerror}")
+        except OSError as error:
+            self._log.warning(f"Failed to write PID file: {error.strerror}")
 
     def remove(self) -> None:
         if not self._path or not self._written:
@@ -70,8 +70,8 @@ class PidFile:
         self._log.notice("Removing the pid file.")
         try:
             os.unlink(self._path)
-        except OSError as failed:
-            self._log.warning(f"Error removing the pid file: {failed.strerror}")
+        except OSError as error:
+            self._log.warning(f"Error removing the pid file: {error.strerror}")
 
 
 class ServiceManager:
@@ -105,8 +105,8 @@ class ServiceManager:
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifier:
                 notifier.sendto(message.encode(), address)
-        except OSError as failed:
-            self._log.warning(f"systemd supervision error: {failed.strerror}")
+        except OSError as error:
+            self._log.warning(f"systemd supervision error: {error.strerror}")
 
 
 def reserve_size() -> int:

@@ -185,8 +185,8 @@ class NodeRunner:
         )
         try:
             services.lifecycle.save_last(None)
-        except (ShutdownError, MemoryError) as failed:
-            services.log.warning(f"The data could not be saved: {str(failed) or 'out of memory'}")
+        except (ShutdownError, MemoryError) as error:
+            services.log.warning(f"The data could not be saved: {str(error) or 'out of memory'}")
 
     async def _serve(
         self, bus_listeners: list[socket.socket], metrics_server: _Task | None, pid_file: PidFile
@@ -221,8 +221,8 @@ class NodeRunner:
         services = self._services
         try:
             await load_data(services)
-        except (AofError, LoadError) as wrong:
-            self._failed = CannotStartError(str(wrong))
+        except (AofError, LoadError) as error:
+            self._failed = CannotStartError(str(error))
             nursery.cancel_scope.cancel()
             return
         if services.settings is not None:
@@ -264,15 +264,15 @@ class NodeRunner:
             saving.prepare()
         except InUseError as taken:
             raise CannotStartError(str(taken)) from None
-        except OSError as failed:
-            self._services.log.warning(f"Cannot save data to {saving.path}: {failed.strerror}")
+        except OSError as error:
+            self._services.log.warning(f"Cannot save data to {saving.path}: {error.strerror}")
 
     def _prepare_tls(self) -> None:
         """Raises CannotStartError."""
         try:
             self._services.tls.configure()
-        except TlsError as wrong:
-            raise CannotStartError(f"Failed to configure TLS: {wrong}") from None
+        except TlsError as error:
+            raise CannotStartError(f"Failed to configure TLS: {error}") from None
 
     def _metrics_server(self) -> _Task | None:
         """Opens the metrics port, if there is one; returns the task that serves it. Raises ListenError."""

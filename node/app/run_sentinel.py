@@ -32,8 +32,8 @@ class SentinelRunner:
             fit_open_files(config, log)
             try:
                 services.tls.configure()
-            except TlsError as wrong:
-                raise CannotStartError(f"Failed to configure TLS: {wrong}") from None
+            except TlsError as error:
+                raise CannotStartError(f"Failed to configure TLS: {error}") from None
             pid_file.write()
             banner.say_mode(log, config, services.identity)
             services.server.listen()

@@ -129,8 +129,8 @@ def _restore_settings(config: Config) -> SavedSettings:
 
     try:
         saved = SavedSettings(config)
-    except SavedSettingsError as failed:
-        raise CannotStartError(str(failed)) from None
+    except SavedSettingsError as error:
+        raise CannotStartError(str(error)) from None
     saved.restore_directives()
     return saved
 
@@ -453,8 +453,8 @@ class Services:
         )
         try:
             self.cluster = cluster = self._make_cluster(host)
-        except NodesFileError as failed:
-            raise CannotStartError(str(failed)) from None
+        except NodesFileError as error:
+            raise CannotStartError(str(error)) from None
         self.acceptor = Acceptor(self.context, acl=self.acl, reservations=self.reservations, cluster=cluster)
         self._shared_state = shared = cache(partial(self._make_shared_state, cluster))
         cluster.on_note[PROXY_NOTES] = lambda sender, note: shared().received(sender, note)

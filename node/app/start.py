@@ -61,8 +61,8 @@ def start(argv: list[str]) -> int:
             print(USAGE, end="")
             return 0
         startup = load(arguments)
-    except ConfigFileError as wrong:
-        print(wrong.report(SHOAL_VERSION), file=sys.stderr)
+    except ConfigFileError as error:
+        print(error.report(SHOAL_VERSION), file=sys.stderr)
         return 1
     check_trio()
     if startup.config[DAEMONIZE]:
@@ -109,18 +109,18 @@ def serve(startup: StartupConfig, given: bool) -> int:
         configure_kernel(node)
         sys.unraisablehook = node.containment.unraisable
         return trio.run(node.run, pid_file)
-    except ConfigFileError as wrong:
-        log.warning(wrong.reason)
-        print(wrong.report(SHOAL_VERSION), file=sys.stderr)
+    except ConfigFileError as error:
+        log.warning(error.reason)
+        print(error.report(SHOAL_VERSION), file=sys.stderr)
         return 1
-    except (ListenError, CannotStartError) as failed:
+    except (ListenError, CannotStartError) as error:
         pid_file.remove()
-        log.warning(str(failed))
+        log.warning(str(error))
         return 1
     except ImportError:  # not a bug but a broken installation, which node.__main__ explains
         pid_file.remove()
         raise
-    except Exception as failed:  # noqa: BLE001  it belongs in the log, which may not be standard error
+    except Exception as error:  # noqa: BLE001  it belongs in the log, which may not be standard error
         pid_file.remove()
-        log_internal_error(log, failed, "outside any client's request; exiting without saving")
+        log_internal_error(log, error, "outside any client's request; exiting without saving")
         return 1

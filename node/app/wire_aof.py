@@ -73,8 +73,8 @@ def reload_aof(services: Services, expires: bool = False) -> None:
         cut = services.config[directives.AOF_LOAD_TRUNCATED]
         replay = new_replay(services, at_once=True, expires=expires)
         load_directory_now(aof.directory, replay, cut_torn_tail=cut)
-    except AofError as wrong:
-        log.die(str(wrong))
+    except AofError as error:
+        log.die(str(error))
     finally:
         services.propagation.sinks[:] = sinks
     services.replication.choose_expiry()

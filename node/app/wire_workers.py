@@ -37,8 +37,8 @@ def worker_count(startup: StartupConfig) -> int:
     if directives.WORKER_THREADS not in startup.given and (default := os.environ.get(DEFAULT)):
         try:
             wanted = directives.WORKER_THREADS.parse([default])
-        except ConfigError as wrong:
-            raise CannotStartError(f"{DEFAULT}: {wrong}") from None
+        except ConfigError as error:
+            raise CannotStartError(f"{DEFAULT}: {error}") from None
     if wanted == AUTO:
         from node.base.processors import usable_processors
 
@@ -54,8 +54,8 @@ def wire_workers(services: Services, count: int) -> None:
 
     try:
         workers = services.loop.threads = Workers(services.loop, count)
-    except OSError as failed:
-        raise CannotStartError(f"Can't create {count} worker threads: {failed.strerror}") from None
+    except OSError as error:
+        raise CannotStartError(f"Can't create {count} worker threads: {error.strerror}") from None
     services.containment.dispatchers += workers.dispatchers
     services.scripting.add_workers(workers.dispatchers)
     services.cron.every_round += [workers.balance, partial(_follow_replicas, services)]

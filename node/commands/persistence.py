@@ -37,8 +37,8 @@ def save(saving: SnapshotSaver, _client: Client, _argv: list[bytes]) -> bytes:
     """Saves the data set to disk, blocking all clients."""
     try:
         saving.save_now()
-    except SaveError as failed:
-        raise CommandError(f"ERR {failed}".encode()) from None
+    except SaveError as error:
+        raise CommandError(f"ERR {error}".encode()) from None
     return OK
 
 
@@ -64,8 +64,8 @@ def bgsave(saving: SnapshotSaver, snapshots: Snapshots, client: Client, argv: li
         return simple(b"Background saving scheduled")
     try:
         saving.save_in_background()
-    except SaveError as failed:
-        raise CommandError(f"ERR {failed}".encode()) from None
+    except SaveError as error:
+        raise CommandError(f"ERR {error}".encode()) from None
     return simple(b"Background saving started")
 
 

@@ -217,8 +217,8 @@ class _Reader:
                 continue
             try:
                 args, _ = split_line(stripped)
-            except ConfigError as wrong:
-                raise ConfigFileError(wrong.reason, ConfigLine(source, number, stripped)) from wrong
+            except ConfigError as error:
+                raise ConfigFileError(error.reason, ConfigLine(source, number, stripped)) from error
             if not args:
                 continue
             line = ConfigLine(source, number, stripped, (args[0].lower(), *args[1:]))
@@ -344,8 +344,8 @@ def _decoded(data: bytes, source: str) -> bytes:
     """Converts a file's text to UTF-8. Raises ConfigFileError."""
     try:
         return decoded(data)
-    except TextError as wrong:
-        raise ConfigFileError(f"can't read config file '{source}': {wrong}") from wrong
+    except TextError as error:
+        raise ConfigFileError(f"can't read config file '{source}': {error}") from error
 
 
 def _missing_dashes(path: str) -> str:

@@ -122,8 +122,8 @@ def read_text(path: str) -> bytes:
     try:
         with open(path, "rb") as file:
             return decoded(file.read())
-    except TextError as wrong:
-        raise OSError(errno.EINVAL, str(wrong)) from wrong
+    except TextError as error:
+        raise OSError(errno.EINVAL, str(error)) from error
     except FileNotFoundError:
         return b""
 

@@ -135,9 +135,9 @@ def parse(data: bytes) -> Manifest:
                 increments.append(file)
             else:
                 history.append(file)
-        except ManifestError as wrong:
+        except ManifestError as error:
             shown = line.decode("utf-8", "backslashreplace").strip()
-            raise ManifestError(f"{wrong}, at line {number}: {shown!r}") from None
+            raise ManifestError(f"{error}, at line {number}: {shown!r}") from None
     return Manifest(base, tuple(increments), tuple(history))
 
 
@@ -169,12 +169,12 @@ def read(path: str) -> Manifest | None:
             return parse(file.read())
     except FileNotFoundError:
         return None
-    except OSError as failed:
+    except OSError as error:
         raise ManifestError(
-            f"can't open the AOF manifest file {path} for reading: {failed.strerror}"
-        ) from failed
-    except ManifestError as wrong:
-        raise ManifestError(f"AOF manifest file {path}: {wrong}") from None
+            f"can't open the AOF manifest file {path} for reading: {error.strerror}"
+        ) from error
+    except ManifestError as error:
+        raise ManifestError(f"AOF manifest file {path}: {error}") from None
 
 
 def write(path: str, manifest: Manifest) -> None:

@@ -110,6 +110,6 @@ class RestoreJobs:
     async def _outcome(self, payload: bytes, limits: Limits) -> RestoredValue | RdbError:
         try:
             value = await in_slices(load_slices(payload, limits, relaxed=self._relaxed))
-        except RdbError as wrong:
-            return wrong
+        except RdbError as error:
+            return error
         return RestoredValue(value, exempted(await in_slices(portable_slices(payload, value))))

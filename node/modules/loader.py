@@ -63,8 +63,8 @@ def read(path: Path) -> ModuleFile:
         )
     try:
         text = path.read_bytes()
-    except OSError as failed:
-        raise ModuleError(f"{path}: {failed.strerror}") from None
+    except OSError as error:
+        raise ModuleError(f"{path}: {error.strerror}") from None
     python = ModuleType(f"shoal_module_{next(_numbers)}")
     python.__file__ = str(path)
     # From Python 3.15 on, a traceback warns of a module without a loader.
@@ -89,8 +89,8 @@ def others_code(what: str) -> Iterator[None]:
         yield
     except ModuleError:
         raise
-    except (Exception, SystemExit) as failed:  # the module's fault, whatever it is
-        raise ModuleError(f"{what} {described(failed)}") from failed
+    except (Exception, SystemExit) as error:  # the module's fault, whatever it is
+        raise ModuleError(f"{what} {described(error)}") from error
 
 
 def described(failed: BaseException) -> str:
@@ -136,8 +136,8 @@ def check(specs: Sequence[CommandSpec], table: CommandTable, categories: Sequenc
             holder = spec.name.partition(b"|")[0]
             if holder != spec.name and holder not in new:
                 raise ModuleError(f"no container {holder.decode()} is declared above it")
-        except ModuleError as wrong:
-            raise ModuleError(f"{_shown(spec.name)}: {wrong}") from None
+        except ModuleError as error:
+            raise ModuleError(f"{_shown(spec.name)}: {error}") from None
         new.add(spec.name)
 
 

@@ -59,13 +59,12 @@ def tcp_listeners(
             optional = written.startswith("-")
             try:
                 listeners.append(_tcp_listener(written.lstrip("-"), port, backlog, is_shared))
-            except OSError as failed:
-                if not (optional and failed.errno in _NO_SUCH_ADDRESS):
+            except OSError as error:
+                if not (optional and error.errno in _NO_SUCH_ADDRESS):
                     shown = written if ":" not in written else f"[{written}]"
                     raise ListenError(
-                        f"Could not create server TCP listening socket {shown}:{port}: "
-                        f"bind: {failed.strerror}"
-                    ) from failed
+                        f"Could not create server TCP listening socket {shown}:{port}: bind: {error.strerror}"
+                    ) from error
     except ListenError:
         for listener in listeners:
             listener.close()
@@ -108,9 +107,9 @@ def unix_listener(path: str, mode: int, group: str, backlog: int) -> socket.sock
             os.chmod(path, mode)
         listener.listen(backlog)
         listener.setblocking(False)
-    except OSError as failed:
+    except OSError as error:
         listener.close()
-        raise ListenError(f"Could not create the unix socket {path}: {failed.strerror or failed}") from failed
+        raise ListenError(f"Could not create the unix socket {path}: {error.strerror or error}") from error
     return listener
 
 

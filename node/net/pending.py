@@ -97,8 +97,8 @@ class Handshake(Pending):
         self.is_busy = True
         try:
             events = without_node_lock(self.socket.handshake)
-        except OSError as failed:
-            self.end(str(failed))
+        except OSError as error:
+            self.end(str(error))
             return
         finally:
             self.is_busy = False

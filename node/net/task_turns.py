@@ -40,7 +40,7 @@ class TaskTurns(trio.abc.Instrument):
             return
         try:
             self._end_turn()
-        except BaseException as failed:  # noqa: BLE001  trio would only log it, and drop the instrument
-            self._failure = failed
+        except BaseException as error:  # noqa: BLE001  trio would only log it, and drop the instrument
+            self._failure = error
             self.stop()
             self._scope.cancel()

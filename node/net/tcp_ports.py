@@ -90,8 +90,8 @@ class TcpPort:
         self.close()
         try:
             self.open()
-        except ListenError as failed:
-            self._deps.warn(str(failed))
+        except ListenError as error:
+            self._deps.warn(str(error))
             self._listen(*before)
             if before[1] != self._config[self._port]:
                 raise ConfigError("Unable to listen on this port. Check server logs.") from None

@@ -43,8 +43,8 @@ async def serve_metrics(
                 await stream.send_eof()
         except trio.BrokenResourceError:
             pass  # the client is gone, and wants no answer
-        except Exception as failed:  # noqa: BLE001  a bug costs only this request
-            report(failed)
+        except Exception as error:  # noqa: BLE001  a bug costs only this request
+            report(error)
         finally:
             limiter.release()
             await trio.aclose_forcefully(stream)

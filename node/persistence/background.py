@@ -146,8 +146,8 @@ class Snapshot:
         try:
             if self._spool.readable_bytes:
                 piece = await self._spool.read()
-        except OSError as failed:
-            self._stop(f"cannot read the snapshot's temporary file: {failed.strerror}")
+        except OSError as error:
+            self._stop(f"cannot read the snapshot's temporary file: {error.strerror}")
         if self._failure:
             raise (GaveWayError if self.gave_way else SnapshotError)(self._failure)
         self._writer.unpark()
@@ -190,10 +190,10 @@ class Snapshot:
                     self._log.warning(f"The snapshot gives way to clients: {reason}")
                     self.gave_way = True
                     self._stop(str(reason))
-                except (SnapshotError, OSError) as failed:
-                    self._stop(str(failed))
-                except Exception as failed:  # noqa: BLE001  a bug costs only this snapshot
-                    self._errors.report(failed)
+                except (SnapshotError, OSError) as error:
+                    self._stop(str(error))
+                except Exception as error:  # noqa: BLE001  a bug costs only this snapshot
+                    self._errors.report(error)
                     self._stop("internal error")
         while self._keys.goes_on:
             self._keys.step(SLICE_S, PIECE_BYTES)
@@ -202,8 +202,8 @@ class Snapshot:
     async def _spill(self) -> None:
         try:
             await self._spool.spill()
-        except OSError as failed:
-            self._stop(f"cannot buffer the snapshot in {self._directory}: {failed.strerror}")
+        except OSError as error:
+            self._stop(f"cannot buffer the snapshot in {self._directory}: {error.strerror}")
 
     async def _encode(self) -> None:
         stalled_s = awaited_s = owed_s = 0.0

@@ -47,12 +47,12 @@ def check_file(path: str, say: Say) -> int:
     try:
         with open(path, "rb", buffering=0) as file:
             check.read(iter(lambda: file.read(_PIECE_BYTES), b""))
-    except OSError as failed:
-        say(f"Cannot read {path}: {failed.strerror}")
+    except OSError as error:
+        say(f"Cannot read {path}: {error.strerror}")
         return 1
-    except RdbError as wrong:
+    except RdbError as error:
         say("--- RDB ERROR DETECTED ---")
-        say(f"[offset {wrong.offset}] {wrong.text}{wrong.where}")
+        say(f"[offset {error.offset}] {error.text}{error.where}")
         check.say_where()
         check.say_counts()
         return 1

@@ -65,9 +65,9 @@ class FileJob:
                 await self._hand_over_all()
                 while True:
                     await self._wait_for_thread()
-            except SnapshotError as failed:
-                self.gave_way = isinstance(failed, GaveWayError)
-                return str(failed)
+            except SnapshotError as error:
+                self.gave_way = isinstance(error, GaveWayError)
+                return str(error)
         return self._failure
 
     def close(self) -> None:
@@ -125,8 +125,8 @@ class FileJob:
             with self.installing:
                 self._check_open()
                 self._install()
-        except Exception as failed:  # noqa: BLE001  `write` reports it
-            self._failure = files.reason_of(failed)
+        except Exception as error:  # noqa: BLE001  `write` reports it
+            self._failure = files.reason_of(error)
             with suppress(OSError):
                 os.unlink(self.path)
         self._call_soon(self._scope.cancel)

@@ -63,8 +63,8 @@ class KeptFiles:
                 self._link_aof(kept)
             else:
                 self._keep_snapshot(kept, is_saved=is_saved)
-        except (OSError, AofError) as failed:
-            self._log.warning(f"The master may lack data that cannot be kept here: {files.reason_of(failed)}")
+        except (OSError, AofError) as error:
+            self._log.warning(f"The master may lack data that cannot be kept here: {files.reason_of(error)}")
             return
         _remove(other)
         self._kept = self._find()

@@ -287,8 +287,8 @@ class RdbFile:
             self.total_bytes = os.stat(path).st_size
         except FileNotFoundError:
             raise
-        except OSError as failed:
-            raise LoadError(f"Can't read the RDB file {path}: {failed.strerror}") from failed
+        except OSError as error:
+            raise LoadError(f"Can't read the RDB file {path}: {error.strerror}") from error
 
     async def load(self, loader: RdbLoader, loading: LoadProgress) -> None:
         """Loads the file, yielding to other tasks between time slices. Raises LoadError."""
@@ -320,13 +320,13 @@ class RdbFile:
                         yield loaded_bytes
                 for _ in loader.close():
                     yield loaded_bytes
-        except RdbError as wrong:
+        except RdbError as error:
             raise LoadError(
-                f"The RDB file {self.path} cannot be loaded: {wrong}. The file is left as it is; "
+                f"The RDB file {self.path} cannot be loaded: {error}. The file is left as it is; "
                 f"run 'shoal-node check-rdb {self.path}' for details."
-            ) from wrong
-        except OSError as failed:
-            raise LoadError(f"Can't read the RDB file {self.path}: {failed.strerror}") from failed
+            ) from error
+        except OSError as error:
+            raise LoadError(f"Can't read the RDB file {self.path}: {error.strerror}") from error
         self._log.notice(
             f"Done loading RDB, keys loaded: {loader.keys_loaded}, keys expired: {len(loader.expired)}."
         )
@@ -340,5 +340,5 @@ def log_left_out(loader: RdbLoader, path: str, log: Log) -> None:
     if loader.has_skipped_modules:
         try:
             log.warning(f"The file that holds them is kept as {keep_aside(path)}.")
-        except OSError as failed:
-            raise LoadError(f"Can't keep {path}, which holds the skipped keys: {failed.strerror}") from failed
+        except OSError as error:
+            raise LoadError(f"Can't keep {path}, which holds the skipped keys: {error.strerror}") from error

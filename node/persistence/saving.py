@@ -196,8 +196,8 @@ class SnapshotSaver:
             content = self._content(position, is_final=is_final)
             write(temporary, self._snapshots.at_once(content), incremental_fsync=incremental)
             publish(temporary, path)
-        except (OSError, InUseError) as failed:
-            raise self._failed(failed) from failed
+        except (OSError, InUseError) as error:
+            raise self._failed(error) from error
         self._changes_before = self._changes.total
         self._log.notice("DB saved on disk")
         self._succeeded()
@@ -260,10 +260,10 @@ class SnapshotSaver:
         try:
             self._lock.hold(str(path))
             self._writer.settle(os.path.dirname(path))
-        except (OSError, InUseError) as failed:
-            text = reason_of(failed)
+        except (OSError, InUseError) as error:
+            text = reason_of(error)
             self._fail(f"Can't save in background: {text}")
-            raise SaveError(text) from failed
+            raise SaveError(text) from error
         temporary = PathIn(path.folder, temporary_name(path.name))
         self._writer.current = job = FileJob(
             self._snapshots.start(SNAPSHOT_KIND, self._content(self.position())),

@@ -119,8 +119,8 @@ class SharedState:
         try:
             note = json.loads(payload)
             self._merge(note)
-        except (ValueError, TypeError, LookupError, AttributeError) as wrong:
-            self._log.warning(f"Ignoring a malformed message of node {sender}: {wrong!r}")
+        except (ValueError, TypeError, LookupError, AttributeError) as error:
+            self._log.warning(f"Ignoring a malformed message of node {sender}: {error!r}")
             return
         if "greeting" in note:
             self._send([member], self._whole() | {"answer": note["greeting"]})

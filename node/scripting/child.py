@@ -58,8 +58,8 @@ def run_child(link: int, work: Callable[[], None], log: Log) -> NoReturn:
         status = 0
     except BrokenPipeError:
         pass  # the parent has stopped reading
-    except OSError as failed:
-        log.warning(f"The child process failed: {failed.strerror or failed}")
+    except OSError as error:
+        log.warning(f"The child process failed: {error.strerror or error}")
     except BaseException:  # noqa: BLE001  no exception may escape this function in the child
         log.warning("The child process failed: " + traceback.format_exc().strip())
     finally:

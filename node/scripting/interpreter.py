@@ -127,8 +127,8 @@ class Interpreter:
         def run(*args: Any) -> Any:
             try:
                 result = with_node_lock(work, *args)
-            except BaseException as failed:  # noqa: BLE001  raised again by raise_kept
-                self.bridge.failure = self.bridge.failure or failed
+            except BaseException as error:  # noqa: BLE001  raised again by raise_kept
+                self.bridge.failure = self.bridge.failure or error
                 return False
             if type(result) is bytes and not self._fits(len(result)):
                 return None

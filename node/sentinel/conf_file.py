@@ -35,8 +35,8 @@ class ConfFile:
         args = [[arg.decode("utf-8", "surrogateescape") for arg in line.args[1:]] for line in lines]
         try:
             self.state, self.settings = read(args, Environment(resolve, self.is_program), rng, now_ms)
-        except ConfError as wrong:
-            raise ConfigFileError(wrong.reason, lines[wrong.line]) from None
+        except ConfError as error:
+            raise ConfigFileError(error.reason, lines[error.line]) from None
         config.contribute("sentinel", self._lines)
         config.leave_out(SAVE)
 

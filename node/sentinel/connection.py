@@ -75,8 +75,8 @@ class Connection:
         self._is_closed = False
         try:
             plain = nonblocking_socket(family)
-        except OSError as failed:  # no descriptor is left, so no event will report the failure
-            after(0, partial(self._end, failed.errno or errno.EIO))
+        except OSError as error:  # no descriptor is left, so no event will report the failure
+            after(0, partial(self._end, error.errno or errno.EIO))
             return
         self._socket = self._plain = plain
         try:
@@ -84,8 +84,8 @@ class Connection:
             if source_ip:
                 plain.bind((source_ip, 0))
             failure = plain.connect_ex(address)
-        except OSError as failed:
-            failure = failed.errno or errno.EIO
+        except OSError as error:
+            failure = error.errno or errno.EIO
         if failure not in (0, errno.EINPROGRESS):
             self._failure = failure
         poller.add(plain.fileno(), self)

@@ -91,8 +91,8 @@ class ScriptQueue:
                 stdin=subprocess.DEVNULL,
                 env=dict(os.environ),
             )
-        except OSError as failed:
-            self._event("-script-error", f"{job.argv[0]} 0 {failed.errno or 0}")
+        except OSError as error:
+            self._event("-script-error", f"{job.argv[0]} 0 {error.errno or 0}")
             self._done(job)
             return
         job.pid = process.pid

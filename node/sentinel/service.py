@@ -302,10 +302,10 @@ class SentinelService:
         self._has_news = False
         try:
             self.file.save()
-        except OSError as failed:
+        except OSError as error:
             self._is_unsaved = True
             self._log.warning(
-                f"WARNING: Sentinel was not able to save the new configuration on disk!!!: {failed.strerror}"
+                f"WARNING: Sentinel was not able to save the new configuration on disk!!!: {error.strerror}"
             )
         else:
             self._is_unsaved = False

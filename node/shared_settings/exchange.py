@@ -89,8 +89,8 @@ class Connection:
         sealed = await _call(self._link, self._seal.wrap(_message_of(self._local, entries, only_if)))
         try:
             answer = _parse(self._seal.unwrap(sealed))
-        except ValueError as wrong:
-            raise ExchangeError(str(wrong)) from None
+        except ValueError as error:
+            raise ExchangeError(str(error)) from None
         if answer.entries and not only_if:
             self._local.merge(answer.entries, answer.edits)
         return answer
@@ -107,8 +107,8 @@ class Connection:
 async def _call(link: resp.Client, *args: bytes) -> bytes:
     try:
         reply = await link.call(COMMAND, *args)
-    except resp.LinkError as failed:
-        raise NoAnswerError(failed.reason) from None
+    except resp.LinkError as error:
+        raise NoAnswerError(error.reason) from None
     except resp.ReplyError as refused:
         if refused.text.startswith("ERR unknown command"):
             raise UnsupportedError("it cannot share users and settings") from None
@@ -156,8 +156,8 @@ class Exchange:
                 local_host=self._config[BIND_SOURCE_ADDR] or None,
                 tls=self._tls.to_primary(),
             )
-        except resp.LinkError as failed:
-            raise NoAnswerError(failed.reason) from None
+        except resp.LinkError as error:
+            raise NoAnswerError(error.reason) from None
         try:
             ours, theirs = secrets.token_hex(16).encode(), await _call(link)
             context = b" ".join((self._own_id, member.node_id.encode(), ours, theirs))
@@ -188,8 +188,8 @@ class Exchange:
                 self._require_member(caller)
                 try:
                     return seal.wrap(self._answer(_parse(seal.unwrap(sealed))))
-                except ValueError as wrong:
-                    raise CommandError(f"ERR {wrong}".encode()) from None
+                except ValueError as error:
+                    raise CommandError(f"ERR {error}".encode()) from None
         raise CommandError(b"ERR '_settings' is internal to the nodes of a cluster")
 
     def _require_member(self, node_id: str) -> None:

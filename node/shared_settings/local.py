@@ -132,10 +132,10 @@ class LocalSettings:
         try:
             self._saved.write()
             self.save_error = ""
-        except OSError as failed:
+        except OSError as error:
             if not self.save_error:
-                self._log.warning(f"Can't save {self._saved.path}: {failed.strerror}")
-            self.save_error = f"it cannot save {self._saved.path.name}: {failed.strerror}"
+                self._log.warning(f"Can't save {self._saved.path}: {error.strerror}")
+            self.save_error = f"it cannot save {self._saved.path.name}: {error.strerror}"
 
     def _apply(self, close: Callable[[Client], None]) -> None:
         """Users come last, since requirepass replaces the passwords of the default user."""

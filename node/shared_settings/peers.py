@@ -233,10 +233,10 @@ class Peers:
             await self._equalize(member)
         except (NoAnswerError, StrangerError):
             return False
-        except ExchangeError as failed:
-            if reason != str(failed):
-                self._log.warning(f"Can't share users and settings with node {node_id}: {failed}")
-            self._refusals[node_id] = str(failed), time.monotonic() + REFUSED_S
+        except ExchangeError as error:
+            if reason != str(error):
+                self._log.warning(f"Can't share users and settings with node {node_id}: {error}")
+            self._refusals[node_id] = str(error), time.monotonic() + REFUSED_S
             return False
         self._refusals.pop(node_id, None)
         return True

@@ -43,9 +43,9 @@ class SavedSettings:
                 self._read()
             elif os.path.exists(self.path):  # this is a new node
                 os.unlink(self.path)
-        except (OSError, ValueError, LookupError, TypeError) as wrong:
+        except (OSError, ValueError, LookupError, TypeError) as error:
             raise SavedSettingsError(
-                f"Can't read {self.path}: {getattr(wrong, 'strerror', None) or 'it is corrupt'}. "
+                f"Can't read {self.path}: {getattr(error, 'strerror', None) or 'it is corrupt'}. "
                 "Remove it to fetch the users and settings from the other nodes."
             ) from None
 

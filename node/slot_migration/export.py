@@ -290,8 +290,8 @@ class Export:
         with self._scope:
             try:
                 await self._run()
-            except MigrationFailed as failed:
-                self.end(MigrationState.FAILED, str(failed))
+            except MigrationFailed as error:
+                self.end(MigrationState.FAILED, str(error))
             except LinkError as lost:
                 await self._link_lost(lost)
 
@@ -315,8 +315,8 @@ class Export:
     async def _spill(self) -> None:
         try:
             await self._spool.spill()
-        except OSError as failed:
-            await self._disk_failed(failed)
+        except OSError as error:
+            await self._disk_failed(error)
 
     async def _disk_failed(self, failed: OSError) -> None:
         """Fails the export, but not while the target may have taken the slots."""
@@ -347,8 +347,8 @@ class Export:
         """
         try:
             await task(link)
-        except (MigrationFailed, LinkError) as failed:
-            self._failure = self._failure or failed
+        except (MigrationFailed, LinkError) as error:
+            self._failure = self._failure or error
         if self._failure is not None or task in (self._send, self._write):
             scope.cancel()
 
@@ -369,8 +369,8 @@ class Export:
         local_host = peers.local_address()
         try:
             return await connect(member.ip, port, timeout_s=CONNECT_TIMEOUT_S, local_host=local_host, tls=tls)
-        except LinkError as failed:
-            raise MigrationFailed(f"Unable to connect to target node: {failed.reason}") from None
+        except LinkError as error:
+            raise MigrationFailed(f"Unable to connect to target node: {error.reason}") from None
 
     async def _reply(self, stream: BufferedStream) -> str:
         with trio.move_on_after(self._node.timeout_s()):
@@ -420,8 +420,8 @@ class Export:
             self._spool_batch()
             try:
                 data = await self._spool.read()
-            except OSError as failed:
-                await self._disk_failed(failed)
+            except OSError as error:
+                await self._disk_failed(error)
                 return
             for at in range(0, len(data), SEND_BYTES):
                 await link.send(exempted(data[at : at + SEND_BYTES]))

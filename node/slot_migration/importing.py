@@ -181,8 +181,8 @@ class Import:
         assert client is not None
         try:
             self.staging.apply(client, argv)
-        except StagingError as wrong:
-            self.fail(f"Failed to process a command from the source: {wrong}")
+        except StagingError as error:
+            self.fail(f"Failed to process a command from the source: {error}")
 
     def _heard(self, arg: bytes, rest: list[bytes]) -> None:
         state = self.job.state

@@ -245,10 +245,10 @@ class KeyMoves:
                 try:
                     await self._remove_copies(slot, keys)
                     break
-                except (LinkError, ReplyError, _NotYetError) as failed:
+                except (LinkError, ReplyError, _NotYetError) as error:
                     if trio.current_time() >= warn_s:
                         warn_s += WARN_AFTER_S
-                        self._log.warning(f"Writes to slot {slot} wait for its migration's target: {failed}")
+                        self._log.warning(f"Writes to slot {slot} wait for its migration's target: {error}")
                 await trio.sleep(RETRY_S)
             if not scope.cancel_called:
                 self._end_doubt(slot)

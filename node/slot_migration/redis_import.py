@@ -86,8 +86,8 @@ class RedisImport(Import):
         with self._scope:
             try:
                 await self._run()
-            except MigrationFailed as failed:
-                self.fail(str(failed))
+            except MigrationFailed as error:
+                self.fail(str(error))
             except LinkError as lost:
                 self.fail(f"Connection lost to source: {lost.reason}")
             finally:
@@ -110,8 +110,8 @@ class RedisImport(Import):
                 await self._load(snapshot)
                 await self._follow(changes)
                 await self._take_over()
-            except (MigrationFailed, LinkError) as failed:
-                failure = failed.with_traceback(None)  # its frames hold the request, which may be huge
+            except (MigrationFailed, LinkError) as error:
+                failure = error.with_traceback(None)  # its frames hold the request, which may be huge
             nursery.cancel_scope.cancel()
         if failure is not None:
             raise failure

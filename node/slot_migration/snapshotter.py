@@ -62,8 +62,8 @@ class Snapshotter:
             supported = SupportedCommands(names, export.lacks) if names else None
             self._feed.begin(slots, export.feed, dialect, supported)
             yield snapshot
-        except SnapshotError as failed:
-            raise MigrationFailed(f"Failed to perform snapshot: {failed}") from None
+        except SnapshotError as error:
+            raise MigrationFailed(f"Failed to perform snapshot: {error}") from None
         finally:
             job.cow_bytes = snapshot.peak_bytes
             snapshot.close()

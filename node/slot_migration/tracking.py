@@ -113,9 +113,9 @@ class ImportTracker:
         try:
             for staging, db, args in queued:
                 staging.apply(link, args, db)
-        except StagingError as wrong:
+        except StagingError as error:
             link.discard_transaction()
-            raise CommandError(b"ERR Slot import: %b" % str(wrong).encode()) from None
+            raise CommandError(b"ERR Slot import: %b" % str(error).encode()) from None
 
     def establish(self, client: Client, args: list[bytes]) -> None:
         """ESTABLISH: our primary starts an import. Raises CommandError."""

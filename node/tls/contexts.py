@@ -116,8 +116,8 @@ class Tls:
         """Applies the directives after CONFIG SET. Raises ConfigError, with nothing changed."""
         try:
             self.configure()
-        except TlsError as wrong:
-            self._log.warning(str(wrong))
+        except TlsError as error:
+            self._log.warning(str(error))
             raise ConfigError("Unable to update TLS configuration. Check server logs.") from None
 
     # Certificate renewal
@@ -137,9 +137,9 @@ class Tls:
         self._files = files
         try:
             self.configure()
-        except TlsError as wrong:
+        except TlsError as error:
             self._log.warning(
-                f"TLS materials changed but could not be loaded, so the old ones are kept: {wrong}"
+                f"TLS materials changed but could not be loaded, so the old ones are kept: {error}"
             )
         else:
             self._log.notice("TLS materials reloaded successfully")
@@ -257,8 +257,8 @@ def _server_side(config: Config) -> ssl.SSLContext:
     if parameters:
         try:
             context.load_dh_params(_readable(config, "tls-dh-params-file", parameters))
-        except (ssl.SSLError, OSError) as bad:
-            raise TlsError(f"Failed to load DH params file {parameters}: {reason_of(bad)}") from None
+        except (ssl.SSLError, OSError) as error:
+            raise TlsError(f"Failed to load DH params file {parameters}: {reason_of(error)}") from None
     return context
 
 
@@ -279,9 +279,9 @@ def _base(config: Config, protocol: int) -> ssl.SSLContext:
                 _readable(config, "tls-ca-cert-file", file) if file else None,
                 _readable(config, "tls-ca-cert-dir", directory) if directory else None,
             )
-        except (ssl.SSLError, OSError) as bad:
+        except (ssl.SSLError, OSError) as error:
             raise TlsError(
-                f"Failed to configure CA certificate(s) {file or directory}: {reason_of(bad)}"
+                f"Failed to configure CA certificate(s) {file or directory}: {reason_of(error)}"
             ) from None
     return context
 
@@ -306,9 +306,9 @@ def _load_pair(config: Config, context: ssl.SSLContext, certificate: str, key: s
     files = _readable(config, "certificate", certificate), _readable(config, "private key", key)
     try:
         context.load_cert_chain(*files, password=lambda: password)  # else OpenSSL would prompt on a terminal
-    except (ssl.SSLError, OSError) as bad:
+    except (ssl.SSLError, OSError) as error:
         raise TlsError(
-            f"Failed to load certificate {certificate} with private key {key}: {reason_of(bad)}"
+            f"Failed to load certificate {certificate} with private key {key}: {reason_of(error)}"
         ) from None
 
 

@@ -71,10 +71,10 @@ class TlsSocket:
             self.ssl.do_handshake()
         except ssl.SSLWantReadError:
             done = False
-        except ssl.SSLError as failed:
+        except ssl.SSLError as error:
             with suppress(OSError):
                 self._push()
-            raise ConnectionAbortedError(handshake_failure(failed)) from None
+            raise ConnectionAbortedError(handshake_failure(error)) from None
         if not self._push():
             return select.POLLOUT
         return 0 if done else select.POLLIN

@@ -645,8 +645,8 @@ class RdbReader:
             value = self._read_value(key, code)
         except RdbEmptyError:
             return None
-        except RdbError as wrong:
-            wrong.where = _in_value_of(key, dialect.names[code])
+        except RdbError as error:
+            error.where = _in_value_of(key, dialect.names[code])
             raise
         return (
             value if isinstance(value, ForeignKey) else Key(key, value, expire_at_ms, idle_s, freq, self._db)
@@ -657,8 +657,8 @@ class RdbReader:
             key = head._replace(value=collection.read_on())
         except RdbEmptyError:
             key = None
-        except RdbError as wrong:
-            wrong.where = _in_value_of(head.key, self._dialect.names[code])
+        except RdbError as error:
+            error.where = _in_value_of(head.key, self._dialect.names[code])
             raise
         self._collection = None
         return key

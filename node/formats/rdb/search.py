@@ -105,9 +105,9 @@ def read_definitions(record: ModuleAux) -> SavedDefinitions:
                 name = _name(items)
                 found.dictionaries[name] = [_word(items) for _ in range(items.integer())]
         items.end()
-    except RdbError as wrong:
+    except RdbError as error:
         what = _CONTENTS.get(record.name, "data that belongs to no key")
-        found.losses.append(f"the record {record.name.decode()} ({what}) cannot be read: {wrong.text}")
+        found.losses.append(f"the record {record.name.decode()} ({what}) cannot be read: {error.text}")
     return found
 
 

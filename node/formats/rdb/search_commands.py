@@ -38,8 +38,8 @@ def ordinary_commands(argv: Argv) -> list[Argv]:
             raise _unsupported(shown(argv[0]), "expected SCHEMA, a version and a definition")
         try:
             return list(commands_of(read_index(args[2], version)))
-        except RdbError as wrong:
-            raise _unsupported(shown(argv[0]), wrong.text) from None
+        except RdbError as error:
+            raise _unsupported(shown(argv[0]), error.text) from None
     if len(args) < (2 if name == b"FT.ALIASADD" else 1):
         raise _unsupported(shown(argv[0]), "wrong number of arguments")
     if name in (b"FT.DROP", b"FT.DROPINDEX") and args[1:] == [b"_FORCEKEEPDOCS"]:

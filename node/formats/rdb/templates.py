@@ -53,8 +53,8 @@ class HashTemplates:
         body = Reader(names + reader.data[start : reader.pos], limits=reader.limits)
         try:
             return read_value(_ARRAY if code == _SHARED_ARRAY else _LISTPACK, body)
-        except RdbError as wrong:
-            raise reader.error(wrong.text) from None
+        except RdbError as error:
+            raise reader.error(error.text) from None
 
 
 def _skip_strings(reader: Reader, count: int) -> None:

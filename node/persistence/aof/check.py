@@ -95,8 +95,8 @@ def _read_rdb(found: FileResult, file: BinaryIO) -> bytes:
         while not reader.ended and (block := file.read(BLOCK_BYTES)):
             _count_keys(found, reader.feed(block))
         _count_keys(found, reader.close())
-    except RdbError as bad:
-        found.problem = f"the RDB part is damaged: {bad}"
+    except RdbError as error:
+        found.problem = f"the RDB part is damaged: {error}"
         return b""
     found.valid_bytes = file.tell() - len(reader.rest)
     return reader.rest
@@ -130,8 +130,8 @@ class _Commands:
                     self._annotation(item)
                 if self._multi_at is None:
                     self._found.valid_bytes = self._scanner.offset
-        except AofFormatError as bad:
-            self._damaged(bad.offset, str(bad))
+        except AofFormatError as error:
+            self._damaged(error.offset, str(error))
 
     def _damaged(self, offset: int, text: str) -> None:
         if self.damaged_at is None:
@@ -170,8 +170,8 @@ class _Commands:
         found, scanner = self._found, self._scanner
         try:
             scanner.check_rest()
-        except AofFormatError as bad:
-            self._damaged(bad.offset, str(bad))
+        except AofFormatError as error:
+            self._damaged(error.offset, str(error))
         if self.damaged_at is not None:
             return
         found.cuttable = True
@@ -236,8 +236,8 @@ def main(args: Sequence[str], say: Say, ask: Ask) -> int:
             if _is_manifest(order.path):
                 return _check_manifest(order, say, ask)
             return int(not _check_file(order, order.path, say, ask))
-    except (OSError, ManifestError) as failed:
-        say(f"Cannot check {order.path}: {_reason(failed)}")
+    except (OSError, ManifestError) as error:
+        say(f"Cannot check {order.path}: {_reason(error)}")
         return 1
 
 
@@ -277,8 +277,8 @@ def _check_manifest(order: CheckOptions, say: Say, ask: Ask) -> int:
         try:
             good &= _check_file(order, path, say, ask, ManifestPosition(order.path, manifest, files[number:]))
             manifest = manifests.read(order.path) or manifest
-        except OSError as failed:
-            say(f"{path}: {_reason(failed)}")
+        except OSError as error:
+            say(f"{path}: {_reason(error)}")
             good = False
     named = {file.name for file in manifest.all_files}
     for name in sorted(set(os.listdir(directory or ".")) - named - {os.path.basename(order.path)}):

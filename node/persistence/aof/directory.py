@@ -73,8 +73,8 @@ class AofDirectory:
             with suppress(FileExistsError):
                 os.mkdir(self.path, 0o755)
             lock = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        except OSError as failed:
-            raise AofError(f"Can't open or create append-only dir {self.path}: {failed.strerror}") from failed
+        except OSError as error:
+            raise AofError(f"Can't open or create append-only dir {self.path}: {error.strerror}") from error
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -86,9 +86,9 @@ class AofDirectory:
         self._lock = lock
         try:
             self.manifest = manifests.read(self.manifest_path) or Manifest()
-        except ManifestError as wrong:
+        except ManifestError as error:
             self.close()
-            raise AofError(f"Fatal error: {wrong}") from None
+            raise AofError(f"Fatal error: {error}") from None
         self._remove_leftovers()
 
     def _remove_leftovers(self) -> None:
@@ -121,10 +121,10 @@ class AofDirectory:
             os.rename(old, moved)
             sync_directory(self.path)
             sync_directory(self.parent)
-        except OSError as failed:
+        except OSError as error:
             raise AofError(
-                f"Error trying to move the old AOF file {old} into dir {self.path}: {failed.strerror}"
-            ) from failed
+                f"Error trying to move the old AOF file {old} into dir {self.path}: {error.strerror}"
+            ) from error
         self._notice(
             f"Successfully migrated an old-style AOF file ({self.stem}) into the AOF directory ({self.path})."
         )
@@ -136,8 +136,8 @@ class AofDirectory:
             path = self.path_of(file)
             try:
                 size = os.stat(path).st_size
-            except OSError as failed:
-                raise AofError(f"Unable to obtain the AOF file {path} length: {failed.strerror}") from failed
+            except OSError as error:
+                raise AofError(f"Unable to obtain the AOF file {path} length: {error.strerror}") from error
             if not os.path.isfile(path):
                 raise AofError(f"{path}, which the AOF manifest names, is not a regular file")
             found.append((file, size))
@@ -200,8 +200,8 @@ class AofDirectory:
         """
         try:
             size_bytes = os.stat(temporary).st_size if self._notes_size else None
-        except OSError as failed:
-            raise AofError(f"Can't read the size of {temporary}: {failed.strerror}") from failed
+        except OSError as error:
+            raise AofError(f"Can't read the size of {temporary}: {error.strerror}") from error
         after, base = self.manifest.with_base(self.stem, suffix, size_bytes)
         new_path = self.path_of(base)
         self._rename(str(temporary), new_path)
@@ -240,8 +240,8 @@ class AofDirectory:
                     shutil.copy(path, kept)
             sync_directory(kept)
             sync_directory(self.parent)
-        except OSError as failed:
-            raise AofError(f"Can't keep the outdated AOF in {kept}: {reason_of(failed)}") from failed
+        except OSError as error:
+            raise AofError(f"Can't keep the outdated AOF in {kept}: {reason_of(error)}") from error
         return kept
 
     def remove_history(self) -> list[str]:
@@ -254,8 +254,8 @@ class AofDirectory:
             return []
         try:
             self._save_quietly(self.manifest.without_history())
-        except AofError as failed:
-            return [str(failed)]
+        except AofError as error:
+            return [str(error)]
         if self._sync_failure:
             return [self._sync_failure]
         for path in map(self.path_of, history):
@@ -271,25 +271,25 @@ class AofDirectory:
     def _save_quietly(self, after: Manifest) -> None:
         try:
             manifests.write(self.manifest_path, after)
-        except ManifestError as failed:
-            raise AofError(str(failed)) from failed
+        except ManifestError as error:
+            raise AofError(str(error)) from error
         self.manifest = after
         try:
             sync_directory(self.path)
             self._sync_failure = ""
-        except OSError as failed:
-            self._sync_failure = f"Fail to fsync AOF directory {self.path}: {reason_of(failed)}"
+        except OSError as error:
+            self._sync_failure = f"Fail to fsync AOF directory {self.path}: {reason_of(error)}"
 
     def _open(self, path: str, *, fresh: bool) -> Appender:
         try:
             return Appender(path, fresh=fresh)
-        except OSError as failed:
-            raise AofError(f"Can't open the append-only file {path}: {failed.strerror}") from failed
+        except OSError as error:
+            raise AofError(f"Can't open the append-only file {path}: {error.strerror}") from error
 
     def _rename(self, old: str, new: str) -> None:
         try:
             os.rename(old, new)
-        except OSError as failed:
+        except OSError as error:
             raise AofError(
-                f"Error trying to rename the temporary AOF file {old} into {new}: {failed.strerror}"
-            ) from failed
+                f"Error trying to rename the temporary AOF file {old} into {new}: {error.strerror}"
+            ) from error

@@ -153,8 +153,8 @@ class Replay:
                 copy_tail(path, torn_at, kept)
                 self._log.warning(f"The truncated part contains commands, so it is kept in {kept}")
             os.truncate(path, torn_at)
-        except OSError as failed:
-            raise AofError(f"Error truncating the AOF file {path}: {failed.strerror}") from failed
+        except OSError as error:
+            raise AofError(f"Error truncating the AOF file {path}: {error.strerror}") from error
         self._log.warning(f"AOF {path} loaded anyway because aof-load-truncated is enabled")
 
     async def _load_file(self, path: str) -> TornTail | None:
@@ -167,8 +167,8 @@ class Replay:
                     await reading.feed(block)
                     self._read_bytes += len(block)
                     self._progress(self._read_bytes)
-        except OSError as failed:
-            raise AofError(f"Can't read the append only file {path}: {failed.strerror}") from failed
+        except OSError as error:
+            raise AofError(f"Can't read the append only file {path}: {error.strerror}") from error
         torn = await reading.end()
         self._previous = b"%b%d" % (PREVIOUS_TAG, reading.fed_bytes) if path.endswith(".incr.aof") else b""
         took_s = time.monotonic() - started_s
@@ -261,8 +261,8 @@ class Replay:
             )
         try:
             self._log.warning(f"{message}. It is skipped, and the file is kept as {keep_aside(path)}.")
-        except OSError as failed:
-            raise AofError(f"Can't keep {path}, which holds the skipped index: {failed.strerror}") from failed
+        except OSError as error:
+            raise AofError(f"Can't keep {path}, which holds the skipped index: {error.strerror}") from error
 
     def new_rdb_loader(self) -> RdbLoader:
         """A loader for a file's RDB part. It loads expired keys too, because later commands may need them."""
@@ -281,8 +281,8 @@ class Replay:
         """Logs what was skipped in an RDB base. Raises AofError."""
         try:
             log_left_out(rdb, path, self._log)
-        except LoadError as failed:
-            raise AofError(str(failed)) from failed
+        except LoadError as error:
+            raise AofError(str(error)) from error
 
 
 class _FileReading:
@@ -320,8 +320,8 @@ class _FileReading:
                         await self._run(item, self._scanner.multi_at)
                     elif type(item) is Annotation and not self._held:
                         self._replay.note(self._path, item.text)
-            except AofFormatError as bad:
-                self._damage = bad
+            except AofFormatError as error:
+                self._damage = error
 
     async def _feed_rdb(self, rdb: RdbLoader, block: bytes) -> bytes:
         """Returns the bytes after the RDB part."""
@@ -329,8 +329,8 @@ class _FileReading:
             for _ in rdb.feed(block):
                 await rdb.pause()
                 await self._replay.breathe()
-        except RdbError as bad:
-            raise self._bad_rdb(bad) from bad
+        except RdbError as error:
+            raise self._bad_rdb(error) from error
         if not rdb.ended:
             return b""
         rest = rdb.rest
@@ -361,8 +361,8 @@ class _FileReading:
                 for _ in self._rdb.close():
                     await self._rdb.pause()
                     await self._replay.breathe()
-            except RdbError as bad:
-                raise self._bad_rdb(bad) from bad
+            except RdbError as error:
+                raise self._bad_rdb(error) from error
             self._end_rdb(self._rdb)
         scanner = self._scanner
         if scanner is None:
@@ -370,8 +370,8 @@ class _FileReading:
         if self._damage is None:
             try:
                 scanner.check_rest()
-            except AofFormatError as bad:
-                self._damage = bad
+            except AofFormatError as error:
+                self._damage = error
         if self._damage is not None and not ends_in_zeros(self._path, scanner.offset):
             raise AofError(
                 f"Bad file format reading the append only file {self._path}: {self._damage} at offset "

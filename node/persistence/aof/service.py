@@ -182,8 +182,8 @@ class Aof:
         self.restart_rewrite()
         try:
             self._bases.settle(self.directory.path)
-        except OSError as failed:
-            raise AofError(files.reason_of(failed)) from failed
+        except OSError as error:
+            raise AofError(files.reason_of(error)) from error
 
     # Time
 
@@ -244,12 +244,12 @@ class Aof:
         """Starts a rewrite. On failure, logs the error and raises AofError."""
         try:
             self._begin_rewrite()
-        except (AofError, OSError) as failed:
-            text = files.reason_of(failed)
+        except (AofError, OSError) as error:
+            text = files.reason_of(error)
             self._log.warning(f"Can't rewrite append only file in background: {text}")
             self.rewrites.last_ok = False
             self.back_off.failed()
-            raise AofError(text) from failed
+            raise AofError(text) from error
 
     def _begin_rewrite(self) -> None:
         self.directory.open()
@@ -340,8 +340,8 @@ class Aof:
             content = self._content(as_rdb, self._origin)
             try:
                 files.write(path, self._snapshots.at_once(content), incremental_fsync=True)
-            except OSError as failed:
-                raise AofError(f"Write error writing append only file {path}: {failed.strerror}") from failed
+            except OSError as error:
+                raise AofError(f"Write error writing append only file {path}: {error.strerror}") from error
             for line in directory.install_base(path, "rdb" if as_rdb else "aof", first=False, keep=0):
                 self._log.notice(line)
         appender = directory.last_increment()
@@ -373,9 +373,9 @@ class Aof:
     def _start(self) -> None:
         try:
             self.directory.open()
-        except AofError as failed:
-            self._log.warning(str(failed))
-            raise ConfigError(f"Unable to turn on AOF: {failed}") from failed
+        except AofError as error:
+            self._log.warning(str(error))
+            raise ConfigError(f"Unable to turn on AOF: {error}") from error
         self._pass(AofEvent.SWITCHED_ON)
         self.back_off.reset()
         if self.rewriting:
@@ -393,9 +393,9 @@ class Aof:
             return
         try:
             self.rewrite()
-        except AofError as failed:
+        except AofError as error:
             self._pass(AofEvent.SWITCHED_OFF)
-            raise ConfigError(f"Unable to turn on AOF: {failed}") from failed
+            raise ConfigError(f"Unable to turn on AOF: {error}") from error
 
     def _stop(self) -> None:
         self.writer.write_out()

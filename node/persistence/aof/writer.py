@@ -278,9 +278,9 @@ class AofWriter(AofBuffer):
                 self.sync_error = ""
                 self.synced_up_to(*written)
                 self.notify_synced()
-            except OSError as failed:
-                self._log.warning(f"Fail to fsync the AOF file: {failed.strerror}")
-                self.sync_error = failed.strerror or str(failed)
+            except OSError as error:
+                self._log.warning(f"Fail to fsync the AOF file: {error.strerror}")
+                self.sync_error = error.strerror or str(error)
             self._syncing, self._postponed_since_s = False, None
             self._schedule()
             self._update_state()
@@ -380,8 +380,8 @@ class AofWriter(AofBuffer):
         self.write_out()
         try:
             _sync_all(self._faults.before_sync, self.appender, self.retired)
-        except OSError as failed:
-            self._log.warning(f"Fail to fsync the AOF file: {failed.strerror}")
+        except OSError as error:
+            self._log.warning(f"Fail to fsync the AOF file: {error.strerror}")
         self.appender.close()
         self.appender = None
         self.retired.clear()

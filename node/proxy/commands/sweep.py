@@ -166,8 +166,8 @@ class Sweep:
         async def ask_one(node: Address) -> None:
             try:
                 answers[node] = await ask(await self._link_to(node))
-            except (NoLinkError, PartFailedError) as failed:
-                failures.append(failed.reply)
+            except (NoLinkError, PartFailedError) as error:
+                failures.append(error.reply)
 
         async with trio.open_nursery() as nursery:
             for node in self._nodes:
@@ -195,8 +195,8 @@ class Sweep:
                 replies = await self._call(link, [self._encode_step(step) for step in steps])
                 if b"ARRIVALS" in steps:
                     self._fenced[link] = replies[-1]
-        except (NoLinkError, PartFailedError) as failed:
-            _raise_for([failed.reply])
+        except (NoLinkError, PartFailedError) as error:
+            _raise_for([error.reply])
 
     def _encode_step(self, step: bytes) -> bytes:
         return self._requests.encode(b"_RESERVE", step, b"%d" % self._requests.usual_patience_ms())
@@ -280,8 +280,8 @@ async def change_every_shard(
         answers = await sweep.run(is_change=True)
         if uses_keys and any(answer.key_count is None for answer in answers):
             await sweep.run(is_change=True)  # Redis has no fences, so a key may have evaded the first run
-    except PartFailedError as failed:
-        if sweep.changes and not failed.reply.startswith(b"-UNCONFIRMED"):
-            raise PartFailedError(_PARTLY_DONE + failed.reply[1:]) from None
+    except PartFailedError as error:
+        if sweep.changes and not error.reply.startswith(b"-UNCONFIRMED"):
+            raise PartFailedError(_PARTLY_DONE + error.reply[1:]) from None
         raise
     return sweep.changes

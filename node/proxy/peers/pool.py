@@ -107,8 +107,8 @@ class ConnectAttempts(dict[Address, tuple[trio.Event, list[NoLinkError]]]):
         self[node] = done, failures = trio.Event(), []
         try:
             await attempt()
-        except NoLinkError as failed:
-            failures.append(NoLinkError(failed.reply))
+        except NoLinkError as error:
+            failures.append(NoLinkError(error.reply))
             raise
         finally:
             del self[node]

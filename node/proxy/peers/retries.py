@@ -146,9 +146,9 @@ class RetryingSender:
         began_s = trio.current_time()
         try:
             return await pool.link_to(node, self._client)
-        except NoLinkError as failed:
+        except NoLinkError as error:
             retry_budget.left_s -= trio.current_time() - began_s
-            return None if failed.reply is None else self._refused_login(failed.reply)
+            return None if error.reply is None else self._refused_login(error.reply)
 
     def _refused_login(self, reply: bytes) -> bytes:
         """Handles a login that another node has refused.
@@ -180,8 +180,8 @@ class RetryingSender:
         async def try_one(node: Address) -> None:
             try:
                 replies.extend(await (await pool.link_to(node, self._client)).call(request, 1) or ())
-            except NoLinkError as failed:
-                replies.extend([] if failed.reply is None else [failed.reply])
+            except NoLinkError as error:
+                replies.extend([] if error.reply is None else [error.reply])
 
         async with trio.open_nursery() as nursery:
             nursery.cancel_scope.deadline = trio.current_time() + timeout_s

@@ -217,8 +217,8 @@ class _Relay:
             self._pool.login = self._pool.login._replace(secret=self._client.plain_password)
         try:
             feed.link = await self._pool.link_to(feed.node, self._client)
-        except NoLinkError as failed:
-            self._drop(feed, failed.reply)
+        except NoLinkError as error:
+            self._drop(feed, error.reply)
         else:
             self._answered(feed, [])
 

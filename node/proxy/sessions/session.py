@@ -228,8 +228,8 @@ class Session(BaseSession):
                 ),
                 argv,
             )
-        except PartFailedError as failed:
-            return failed.reply
+        except PartFailedError as error:
+            return error.reply
 
     # Requests that may involve several owners
 

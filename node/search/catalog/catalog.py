@@ -68,8 +68,8 @@ def decode(data: bytes) -> tuple[list[CatalogEntry], int]:
         entries = [CatalogEntry(*row) for row in rows] if version == FORMAT else None
         if entries is None or not _is_time(clock_ms) or not all(map(_is_valid, entries)):
             raise ValueError("unknown format")
-    except (ValueError, TypeError, LookupError, CommandError, msgpack.UnpackException) as wrong:
-        raise ValueError(f"The definitions of search indexes cannot be read: {wrong}") from None
+    except (ValueError, TypeError, LookupError, CommandError, msgpack.UnpackException) as error:
+        raise ValueError(f"The definitions of search indexes cannot be read: {error}") from None
     return entries, clock_ms
 
 

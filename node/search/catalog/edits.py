@@ -107,8 +107,8 @@ class Editor:
     def merge(self, argv: list[bytes]) -> Edit:
         try:
             return Edit([entry for data in argv[1:] for entry in decode(data)[0]])
-        except ValueError as wrong:
-            raise CommandError(b"ERR %b" % str(wrong).encode()) from None
+        except ValueError as error:
+            raise CommandError(b"ERR %b" % str(error).encode()) from None
 
     def _missing(self, keys: Sequence[Key], value: tuple[bytes, ...]) -> list[CatalogEntry]:
         missing = [key for key in dict.fromkeys(keys) if self._catalog.get(*key) is None]

@@ -214,8 +214,8 @@ class CatalogExchange:
         if not is_done and len(payload) > _HEAD.size:
             try:
                 self.apply(decode(payload[_HEAD.size :])[0], scans=scans)
-            except ValueError as wrong:
-                self._log.warning(f"Ignoring a message of node {sender}. {wrong}")
+            except ValueError as error:
+                self._log.warning(f"Ignoring a message of node {sender}. {error}")
                 is_done = True
         is_done |= step >= _LAST_STEP or digests == [*self._digests()]
         if not is_done:

@@ -88,8 +88,8 @@ def _graph_records(
             for piece in graph:
                 value = msgpack.packb((name, field, piece))
                 yield writer.begin_aux(GRAPH, len(value)) + value if piece else b""  # vectors do not compress
-    except OSError as failed:
-        raise OSError(f"cannot buffer a vector graph in {directory}: {failed.strerror}") from None
+    except OSError as error:
+        raise OSError(f"cannot buffer a vector graph in {directory}: {error.strerror}") from None
 
 
 def losses_of(record: Aux | ModuleAux) -> Iterator[str]:
@@ -121,8 +121,8 @@ def _take(search: CatalogOwner, records: Sequence[Aux | ModuleAux], log: Log) ->
         if record.name == CATALOG:
             try:
                 search.open_catalog().load(record.value)
-            except ValueError as wrong:
-                log.warning(f"{wrong}.")
+            except ValueError as error:
+                log.warning(f"{error}.")
             else:
                 _take_graphs(search, [each.value for each in own if each.name == GRAPH], log)
                 return
@@ -142,9 +142,9 @@ def _take_graphs(search: CatalogOwner, values: list[bytes], log: Log) -> None:
                         search.indexes[name].load_graph(field, piece)
                 case _:
                     raise ValueError("it belongs to no index")
-        except ValueError as wrong:
+        except ValueError as error:
             damaged.add((name, field))
-            log.warning(f"A vector graph of {layout.shown(name)} is damaged, and is built again: {wrong}.")
+            log.warning(f"A vector graph of {layout.shown(name)} is damaged, and is built again: {error}.")
 
 
 def _take_definitions(search: CatalogOwner, found: layout.SavedDefinitions, log: Log) -> None:

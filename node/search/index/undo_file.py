@@ -83,8 +83,8 @@ class UndoFile:
                     job(file.fileno())
                     with self._changed:
                         self._changed.notify()
-        except OSError as failed:
-            self._error = failed
+        except OSError as error:
+            self._error = error
 
     def _write(self, data: bytes, descriptor: int) -> None:
         while data:
