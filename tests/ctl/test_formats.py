@@ -121,7 +121,9 @@ def test_a_backup_is_intact(folder: Path) -> None:
     assert sum(isinstance(item, Library) for item in items) == 3
 
 
-@pytest.mark.parametrize(("commit", "values"), [("71b9b744", [b"012", b"0123"]), ("e2f0ad68", [b"012"])])
+@pytest.mark.parametrize(
+    ("commit", "values"), [("71b9b744", [b"012", b"0123"]), ("e2f0ad68", [b"012"]), ("7ad9cb01", [b"012"])]
+)
 def test_an_archive_can_be_restored(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, commit: str, values: list[bytes]
 ) -> None:
@@ -133,7 +135,7 @@ def test_an_archive_can_be_restored(
         ctl("restore", archive, "--at", period["to"], "--replace", "--yes")
         with Redis(port=port) as client:
             assert (client.dbsize(), client.get("a"), client.get("b")) == (2, value, value)
-            assert client.execute_command("FT._LIST") == ([b"books"] if commit == "e2f0ad68" else [])
+            assert client.execute_command("FT._LIST") == ([] if commit == "71b9b744" else [b"books"])
 
 
 def test_an_archive_can_be_restored_from_its_store(

@@ -49,6 +49,17 @@ def test_a_shard_starts_from_its_files(folder, ready_node, free_port, tmp_path):
     assert_answers(f"redis://127.0.0.1:{node.port}", folder, "shard")
 
 
+@folders_with("settings")
+def test_shared_users_and_directives_override_the_nodes_file(folder, ready_node, free_port, tmp_path):
+    home = shutil.copytree(folder / "settings", tmp_path / "settings")
+    node = ready_node(str(home / "node.conf"), *arguments({"dir": home, "cluster-port": free_port()}))
+    client = node.connect()
+    wait_until(lambda: client.call("EXISTS", "app:1") == 1, "the node serves keys")
+    assert_answers(f"redis://127.0.0.1:{node.port}", folder, "settings")
+    assert "WRONGPASS" in str(client.call("AUTH", "former", "old")), "the file still has this deleted user"
+    assert client.call("AUTH", "app", "secret") == b"OK"
+
+
 @folders_with("durable")
 def test_a_durable_shard_elects_a_primary_from_its_files(folder, ready_node, free_port, tmp_path):
     homes = sorted(shutil.copytree(folder / "durable", tmp_path / "durable").iterdir())
@@ -60,7 +71,8 @@ def test_a_durable_shard_elects_a_primary_from_its_files(folder, ready_node, fre
             text = re.sub(rf":{other.name}@\d+", ":{}@{}".format(*new), text)
         (home / "nodes.conf").write_text(text)
         config = {**DURABLE, "dir": home, "cluster-port": bus_port}
-        nodes.append(ready_node(*arguments(config), port=port))
+        file = [str(home / "node.conf")] if (home / "nodes.conf.settings").exists() else []
+        nodes.append(ready_node(*file, *arguments(config), port=port))
     clients = {node.port: node.connect() for node in nodes}
 
     def writable():
