@@ -14,7 +14,7 @@ JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test quick extended threaded slow costs counts recount soak sanitize portable macos arm peers check format bench figures package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test extended threaded slow costs counts recount soak sanitize portable macos arm peers check format bench figures package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
@@ -37,7 +37,7 @@ help:
 	@echo "make macos        compile every module for macOS on ARM, and check the types for it (micromamba)"
 	@echo "make arm          build for ARM Linux, and test under qemu beside x86 nodes (Debian on x86-64)"
 	@echo "make peers        install the newest Redis and Valkey into build/peers, for tests beside them (micromamba)"
-	@echo "make check        ruff, cython-lint, mypy --strict and the rules on which package may import which"
+	@echo "make check        ruff, cython-lint, mypy --strict, the rules on imports, and removals that are due"
 	@echo "make format       let ruff format the code"
 	@echo "make docs         build the manual as a searchable site in build/site; fails on a broken link"
 	@echo "make bench        one node beside Valkey and Redis: rates, latency, memory, the CPU of every state and command;"
@@ -133,8 +133,6 @@ test: $(VENV)/installed-for-tests
 	@$(BYTECODE)
 	@$(PYTEST_PARALLEL) -m "not slow and not extended" $(or $(TESTS),--fixed-shares)
 
-quick: test  # scripts may know it by this name
-
 extended: $(VENV)/installed-for-tests
 	@$(PYTEST_PARALLEL) -m "extended and not slow" $(TESTS)
 
@@ -200,6 +198,7 @@ check: $(VENV)/installed-for-tests
 	@PATH="$(BIN):$$PATH" cython-lint node
 	@$(BIN)/mypy
 	@$(BIN)/python .ci/layers
+	@$(BIN)/python .ci/removals
 
 format: $(VENV)/installed-for-tests
 	@$(BIN)/ruff check --fix --quiet . ; $(BIN)/ruff format --quiet .
