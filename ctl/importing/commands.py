@@ -110,9 +110,8 @@ def command(source: str, dry_run: bool, **options: Any) -> None:
     """
     as_json = options["as_json"]
     source, options = without_url(source, options)
-    if is_typed("pause") and not options["cutover"] and not as_json:
-        # Not an error: earlier versions accepted it.
-        say("warning: --pause has no effect without --cutover", err=True)
+    if is_typed("pause") and not options["cutover"]:
+        raise UsageError("--pause is for --cutover", "Add it, or leave --pause out.")
     if options["reopen"]:
         _reopen(source, dry_run=dry_run, options=options)
         return

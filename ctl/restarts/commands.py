@@ -45,7 +45,7 @@ LOST_INDEXES = (
     "but the indexes are lost, even after a rollback. Keep your FT.CREATE commands."
 )
 UNKNOWN_SUPPORT = (
-    "The cluster has named voters. If the command starts Redis, Valkey or a Shoal without them, run "
+    "The cluster has named voters. If the command starts Redis or Valkey, run "
     "`ctl cluster voters --primaries` first."
 )
 
@@ -76,7 +76,7 @@ def command(
     and each primary hands its slots to a replica before it is stopped. A node is upgraded when it is
     synchronised and the others reach it. If that fails, it goes back to its old version and the
     upgrade stops; `ctl cluster resume` continues it, and `ctl cluster rollback` undoes it. Without NODES, all
-    are upgraded.
+    are upgraded. Shoal nodes must run at least the previous release.
     """
     opts = ChangeOptions.of(options)
     chosen = _chosen(opts.where, server, restart_command)
@@ -96,7 +96,7 @@ def command(
         if has_shoal and chosen and not program.name.startswith("shoal "):
             risks += (LOST_INDEXES,) if SEARCH in await used_features(fleet, snapshot) else ()
         target = program.name or f"shoal {SHOAL_VERSION}"
-        risks += await changelog_notices(fleet, snapshot, target, is_local=opts.where.local is not None)
+        risks += await changelog_notices(fleet, snapshot, target)
         steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))
         steps += after_upgrade(snapshot, upgrade.members, program.name)
         return await build(fleet, snapshot, "upgrade", title, steps, *risks)

@@ -1,4 +1,4 @@
-"""The lag of `backup --follow` under steady writes, and its cost to a primary beside that of a replica.
+"""The lag of `archive` under steady writes, and its cost to a primary beside that of a replica.
 
     python tests/bench/archive.py [SECONDS [WRITES_PER_SECOND]]
 

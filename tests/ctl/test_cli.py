@@ -58,7 +58,6 @@ def test_help_groups_the_verbs_under_headings(group: str) -> None:
 
 def test_backup_and_archive_each_show_only_their_own_options() -> None:
     backup, archive = (ctl("cluster", verb, "--help").output for verb in ("backup", "archive"))
-    assert "--follow" not in backup
     options = ["--keep-changes", "--store-every", "--keep-daily", "--max-lag", "--dry-run", "--html"]
     assert [each for each in options if each in archive] == options[:3]
     assert [each for each in options if each in backup] == options[2:]

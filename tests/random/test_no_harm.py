@@ -30,4 +30,4 @@ def test_the_fixed_seeds_have_every_fault_and_the_main_verbs() -> None:
     steps = [step for seed in FIXED_SEEDS for step in choose(seed).steps]
     assert {fault for step in steps for fault in step.faults} == set(AMOUNTS)
     words = {word for step in steps for word in step.verb.split()}
-    assert words >= {"import", "--live", "--cutover", "backup", "--follow", "restore", "--at"}
+    assert words >= {"import", "--live", "--cutover", "backup", "archive", "restore", "--at"}

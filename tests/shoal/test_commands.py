@@ -50,13 +50,7 @@ def test_tools_read_the_version_of_redis_and_ctl_reads_that_of_shoal() -> None:
     assert re.findall(r"\d+(?:\.\d+)+", line)[0] == REDIS_VERSION  # pytest-redis
     assert line.split()[2] == f"v={REDIS_VERSION}"
     assert f"Redis server v={REDIS_VERSION} " in line
-    assert not re.match(r"(\w+) server v=(\S+)", line)  # the ctl of 0.5 would expect this version in INFO
     assert trio.run(version_of, [str(BIN / "shoal-node")]) == f"shoal {SHOAL_VERSION}"
-
-
-def test_ctl_reads_the_version_of_an_earlier_release() -> None:
-    earlier = [sys.executable, "-c", "print('Shoal server v=0.5.0 redis_version=8.8.0 bits=64')"]
-    assert trio.run(version_of, earlier) == "shoal 0.5.0"
 
 
 @pytest.mark.parametrize("command", ["shoal", "ctl", "shoal-node"])

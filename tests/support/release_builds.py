@@ -1,4 +1,4 @@
-"""Built source trees of earlier releases, for tests that run their nodes.
+"""Built source trees of releases, for tests that run their nodes.
 
 They are kept by commit in build/releases, or in the folder that SHOAL_RELEASES names. One that is missing is
 built from git's history, unoptimised. It takes this clone's compiled modules where their sources are equal.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -14,8 +13,6 @@ import trio
 
 from ctl.backup.commands.options import (
     PERIOD,
-    archive_options,
-    archive_settings_of,
     keep_options,
     max_age_option,
     request_of,
@@ -24,19 +21,24 @@ from ctl.backup.commands.options import (
     store_options,
 )
 from ctl.backup.execute.archive.archiver import ArchiveJob, archive
+from ctl.backup.execute.archive.writer import STORE_EVERY_S, ArchiveSettings
 from ctl.backup.plan.archive.events import Event
 from ctl.backup.plan.series import DAY_S
 from ctl.backup.render.archiver import event_line
 from ctl.core.commands.common import ENDS, Verb, json_option, run, target_options
 from ctl.core.execute.connect.fleet import concurrently
 from ctl.core.render.console import say
+from ctl.errors import UsageError
 
 
 @click.command("archive", cls=Verb, example="ctl cluster archive /backups --keep-daily 7 --keep-changes 2d")
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
 @click.option("--every", type=PERIOD, help="Time between backups.  [default: 1d]")
 @keep_options
-@archive_options()
+@click.option(
+    "--keep-changes", type=PERIOD, help="How far back changes are kept.  [default: to the oldest backup]"
+)
+@click.option("--store-every", type=PERIOD, help="How often changes are put into the store.  [default: 1m]")
 @store_options
 @max_age_option
 @snapshot_options
@@ -46,17 +48,16 @@ def command(where: Path, **options: Any) -> None:
     """Archive every change, to restore any moment.
 
     ctl runs until it is stopped. It adds a backup to DIR every day (or --every), and archives all changes
-    in between. `backup --follow` does the same.
+    in between.
 
     `ctl cluster history DIR` lists the restorable times, and `ctl cluster restore DIR --at TIME` restores
     one. `ctl cluster backup DIR` with --list or --verify checks the archive.
     """
-    archive_until_stopped(where.absolute(), options)
-
-
-def archive_until_stopped(where: Path, options: Mapping[str, Any]) -> None:
-    """Returns after a signal. Raises CtlError."""
-    schedule, settings = schedule_of(where, options), archive_settings_of(options)
+    where = where.absolute()
+    schedule = schedule_of(where, options)
+    if options["store_every"] and not options["store_with"]:
+        raise UsageError("--store-every needs a store", "Give --store-with COMMAND.")
+    settings = ArchiveSettings(options["keep_changes"], options["store_every"] or STORE_EVERY_S)
     job = ArchiveJob(partial(request_of, where, options), schedule, options["every"] or DAY_S, settings)
 
     def log(event: Event) -> None:

@@ -9,11 +9,9 @@ from typing import Any
 
 import click
 
-from ctl.backup.commands.archive import archive_until_stopped
 from ctl.backup.commands.check import AgeLimits, check_folder, check_one, list_folder, show_one
 from ctl.backup.commands.options import (
     PERIOD,
-    archive_options,
     keep_of,
     keep_options,
     max_age_option,
@@ -50,8 +48,6 @@ EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-res
 @click.option("--every", type=PERIOD, help="Repeat until Ctrl-C, every 90m, 6h, 1d.")
 @max_age_option
 @store_options
-@click.option("--follow", is_flag=True, hidden=True)
-@archive_options(hidden=True)
 @click.option("--verify", "verify_only", is_flag=True, help="Only check what is in DIR.")
 @click.option("--list", "list_only", is_flag=True, help="Only list the backups in DIR.")
 @click.option(
@@ -77,10 +73,8 @@ def command(where: Path, **options: Any) -> None:
     `ctl cluster archive` also keeps the changes between backups, so that any moment can be restored.
     """
     where = Path(where.absolute())
-    _check_combination(options)
-    if options["follow"]:
-        archive_until_stopped(where, options)
-        return
+    if options["max_lag"] and not options["list_only"]:
+        raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
     schedule = schedule_of(where, options)
     store, test, every_s = schedule.store, schedule.test, options["every"]
     if options["verify_only"] or options["list_only"]:
@@ -100,21 +94,6 @@ def command(where: Path, **options: Any) -> None:
         BackupLoop(ask, schedule, every_s, options["html"], options["as_json"]).run()
     else:
         _take_one(ask, test, options["html"], as_json=options["as_json"])
-
-
-def _check_combination(options: Mapping[str, Any]) -> None:
-    """Raises UsageError for an option that belongs to another job."""
-    if options["max_lag"] and not options["list_only"]:
-        raise UsageError("--max-lag is for --list", "Add it, or leave --max-lag out.")
-    others = {"verify_only": "--verify", "list_only": "--list", "dry_run": "--dry-run", "html": "--html"}
-    for name, option in others.items():
-        if options[name] and options["follow"]:
-            raise UsageError(f"{option} cannot be combined with --follow", "Leave one of them out.")
-    for name, option in {"keep_changes": "--keep-changes", "store_every": "--store-every"}.items():
-        if options[name] and not options["follow"]:
-            raise UsageError(
-                f"{option} is for the verb archive", "Use `ctl cluster archive DIR`, or leave the option out."
-            )
 
 
 def _only_look(where: Path, test: RestoreTest | None, store: ObjectStore, options: Mapping[str, Any]) -> None:

@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.backup.execute.archive.writer import STORE_EVERY_S, ArchiveSettings
 from ctl.backup.execute.schedule import RestoreTest, Schedule
 from ctl.backup.execute.store import FILE_TIMEOUT_S, ObjectStore
 from ctl.backup.execute.take import BackupRequest
@@ -36,9 +35,6 @@ def snapshot_options(function: Decorated) -> Decorated:
             ),
             click.option(
                 "--server", metavar="CMD", help="Server program for --test-restore.  [default: Shoal]"
-            ),
-            click.option(
-                "--ignore-maxmemory", is_flag=True, help="Has no effect; accepted for existing scripts."
             ),
             click.option(
                 "--timeout",
@@ -68,7 +64,7 @@ def schedule_of(where: Path, options: Mapping[str, Any]) -> Schedule:
         raise UsageError("--server is for --test-restore", "Add it, or leave --server out.")
     every_s = options["every"]
     max_age_s = options["max_age"] or (2 * every_s if every_s else DAILY_S)
-    return Schedule(where, keep_of(options), store, test, max_age_s, options["keep_changes"])
+    return Schedule(where, keep_of(options), store, test, max_age_s, options.get("keep_changes"))
 
 
 def keep_options(function: Decorated) -> Decorated:
@@ -94,30 +90,6 @@ def max_age_option(function: Decorated) -> Decorated:
 
 def keep_of(options: Mapping[str, Any]) -> Retention:
     return Retention(*(options[f"keep_{name}"] or 0 for name in ("last", "daily", "weekly", "monthly")))
-
-
-def archive_options(*, hidden: bool = False) -> Callable[[Decorated], Decorated]:
-    """Adds the options that `archive_settings_of` reads."""
-    keep = click.option(
-        "--keep-changes",
-        type=PERIOD,
-        hidden=hidden,
-        help="How far back changes are kept.  [default: to the oldest backup]",
-    )
-    upload = click.option(
-        "--store-every",
-        type=PERIOD,
-        hidden=hidden,
-        help="How often changes are put into the store.  [default: 1m]",
-    )
-    return lambda function: keep(upload(function))
-
-
-def archive_settings_of(options: Mapping[str, Any]) -> ArchiveSettings:
-    """Raises UsageError for an option that would have no effect."""
-    if options["store_every"] and not options["store_with"]:
-        raise UsageError("--store-every needs a store", "Give --store-with COMMAND.")
-    return ArchiveSettings(options["keep_changes"], options["store_every"] or STORE_EVERY_S)
 
 
 def store_options(function: Decorated) -> Decorated:

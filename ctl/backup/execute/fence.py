@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 
 import trio
@@ -27,13 +27,9 @@ _LANE = 3
 
 @dataclass
 class Fence:
-    """`failure` says why a transaction may have got through. It is complete when the block has ended.
-
-    `unaware` has the IDs of the nodes that run an earlier release, and were left out.
-    """
+    """`failure` says why a transaction may have got through. It is complete when the block has ended."""
 
     failure: str = ""
-    unaware: set[str] = field(default_factory=set)
 
 
 @asynccontextmanager
@@ -57,15 +53,12 @@ async def fenced(fleet: Fleet, primaries: Iterable[Member], lease_ms: int = LEAS
         for node in nodes if len(nodes) > 1 else ():
             assert node.address is not None, "its server is known"
             reply = await ask(node.address, lease_ms)
-            if not isinstance(reply, ReplyError):
-                raised.append(node.address)
-            elif "Unrecognized" in reply.text:
-                fence.unaware.add(node.node_id)
-            else:
+            if isinstance(reply, ReplyError):
                 fence.failure = (
                     f"{node.name} did not hold back transactions: {reply.text.removeprefix('ERR ')}"
                 )
                 break
+            raised.append(node.address)
         yield fence
     finally:
         with trio.CancelScope(shield=True):

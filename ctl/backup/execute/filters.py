@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.selection import KeySelection
-from ctl.changes.execute.journal.lock import CTL_KEYS
+from ctl.changes.execute.journal.lock import KEY
 from node.formats.batches.keys import KeyBatch
 
 
 def without_ctl_keys(keys: KeyBatch) -> KeyBatch:
-    return keys.where(keys.matching((), CTL_KEYS))
+    return keys.where(keys.matching((), (KEY,)))
 
 
 def matching(keys: KeyBatch, selection: KeySelection) -> KeyBatch:

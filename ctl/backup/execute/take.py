@@ -295,9 +295,7 @@ async def _cut(
                 break
         await trio.sleep(LEASE_MS / 1000)  # the transactions that have waited go first
     is_inexact = bool(why)
-    if fence.unaware:
-        why = f"{primaries[min(fence.unaware)].name} runs an earlier release"
-    elif silent := [each.primary.name for each in sources if not each.primary.reachable]:
+    if silent := [each.primary.name for each in sources if not each.primary.reachable]:
         why = f"{silent[0]} did not answer"
     notes = [f"Transactions across shards may be in the backup in part: {why}."] if why else []
     return takers, notes, is_inexact

@@ -19,15 +19,9 @@ SECRETIVE = ("redis", (8,))
 DUPED = ("valkey", (8,))
 HIDES_VECTORS = "redis", (8, 0)  # it does not propagate a VADD that replaces a vector
 LIMITS_DATABASES = ("valkey", (9, 1))
-NAMES_VOTERS = ("shoal", (0, 9))
-KEEPS_RECORDS = ("shoal", (0, 11))
+LAST_RELEASE = "0.14"  # the oldest Shoal that may share a cluster with this one
 MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to addresses that do not exist"
 SHOAL_AS_REPLICA = "9.0.0"
-
-
-def keeps_import_mode(server: str) -> bool:
-    """Whether it saves that mode in its file, and leaves it on after the import's end."""
-    return server.startswith(("valkey", "shoal")) and not is_since(server, ("shoal", (0, 11)))
 
 
 def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
@@ -36,14 +30,23 @@ def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
     return name == since[0] and tuple(map(int, _NUMBER.findall(version))) >= since[1]
 
 
+def is_supported_shoal(server: str) -> bool:
+    """Whether it is the last release or newer. ctl expects no more of an older one than of Valkey."""
+    return is_since(server, ("shoal", tuple(map(int, LAST_RELEASE.split(".")))))
+
+
+def is_outdated_shoal(server: str) -> bool:
+    return server.startswith("shoal ") and not is_supported_shoal(server)
+
+
+def keeps_import_mode(server: str) -> bool:
+    """Whether it saves that mode in its file, and leaves it on after the import's end."""
+    return server.startswith("valkey") or is_outdated_shoal(server)
+
+
 def limits_databases(server: str) -> bool:
     """Whether the server can restrict users to certain databases."""
     return server.startswith("shoal ") or is_since(server, LIMITS_DATABASES)
-
-
-def lacks_voters(server: str) -> bool:
-    """Whether the server's name and version show that it does not support named voters."""
-    return bool(server) and not is_since(server, NAMES_VOTERS)
 
 
 def replica_version(server: str) -> str:

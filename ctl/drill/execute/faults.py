@@ -152,9 +152,6 @@ class DebugFault:
         try:
             await self._fleet.call(node, "DEBUG", "FAULT", *args)
         except ReplyError as error:
-            if "'DARK'" in error.text:  # before 0.14, a real partition takes the node timeout too
-                await self._debug(node, *(each for each in args if each != "DARK"))
-                return
             raise CtlError(
                 f"{node} does not allow DEBUG FAULT ({error.text.split('.')[0]})", _DEBUG_HINT
             ) from None

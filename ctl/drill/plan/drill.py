@@ -227,8 +227,7 @@ def _one_primary(snapshot: ClusterSnapshot, named: list[Member]) -> Member:
 def _returns_to_snapshot(snapshot: ClusterSnapshot, victim: Member, *, refuses_empty: bool) -> bool:
     """Whether a kill can set the shard back to its last snapshot. A drill may end before the election.
 
-    Shoal's replicas never copy an empty primary. They copy an older snapshot if they may not take over, and
-    before 0.14 always.
+    Shoal's replicas never copy an empty primary. They copy an older snapshot if they may not take over.
     """
     info = victim.view.info if victim.view else {}
     has_aof = info.get("aof_enabled") == "1" and info.get("aof_last_bgrewrite_status") != "err"

@@ -3,7 +3,7 @@
 No node says who has turned it on. So ctl creates a *mark* first, a file in its state directory, and removes
 it when it has ended the mode. A mark that is still there tells the next import that ctl has died.
 
-Valkey and Shoal before 0.11 cannot tie the mode to a connection.
+Valkey cannot tie the mode to a connection.
 A guard process waits for the end of its standard input, which comes when ctl dies. The input is the call that
 ends the mode, so passwords appear in no command line, and the guard imports nothing until it is needed.
 """

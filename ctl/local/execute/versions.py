@@ -21,7 +21,7 @@ from node.base.version import SHOAL_VERSION
 
 ANSWER_TIMEOUT_S = 20.0
 _VERSION = re.compile(rb"(\w+)(?: server v|/Redis server .* shoal_version)=(\S+)")
-"""`Valkey server v=9.1.0`, as Shoal had it up to 0.5; `Shoal/Redis server v=8.8.0 shoal_version=…`."""
+"""Matches `Valkey server v=9.1.0` and `Shoal/Redis server v=8.8.0 shoal_version=…`."""
 
 
 async def version_of(server: Sequence[str]) -> str | None:

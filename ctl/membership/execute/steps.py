@@ -385,6 +385,6 @@ async def change_voters(context: ChangeContext, step: SetVoters) -> None:
 
 
 async def await_missing_records(context: ChangeContext, snapshot: ClusterSnapshot) -> None:
-    """Records appear once voters are named and the last old node is upgraded, in either order."""
+    """Waits for the records that appear once voters are named and all nodes run Shoal."""
     if lacking_records(snapshot):
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)

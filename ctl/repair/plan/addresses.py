@@ -1,7 +1,7 @@
 """Which nodes have moved, and who has to be told.
 
 A node learns all addresses, including its own, from other nodes' messages. After a restart it takes them from
-nodes.conf, so nodes that have all moved never find each other. Redis, Valkey and Shoal before 0.14 learn
+nodes.conf, so nodes that have all moved never find each other. Redis and Valkey learn
 their own only from a MEET, and give clients the old one until then. A MEET at the new address repairs both.
 
 What a node says about its address is therefore no evidence, unless it is configured. A node is where other

@@ -7,16 +7,14 @@ from importlib.resources import files
 from ctl.core.execute.connect.call import call_each
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.settings import current_settings
-from ctl.restarts.plan.changelog import FEATURES, MODULES, REMOTE, SEARCH, between, notices, parse
+from ctl.restarts.plan.changelog import FEATURES, MODULES, SEARCH, between, notices, parse
 from ctl.snapshot import ClusterSnapshot, parse_info
 
 _BUILT_IN_MODULES = (b"bf", b"ReJSON", b"search", b"timeseries", b"vectorset")
 
 
-async def changelog_notices(
-    fleet: Fleet, snapshot: ClusterSnapshot, target: str, *, is_local: bool
-) -> tuple[str, ...]:
-    """What to know before the nodes run `target`, such as `shoal 0.9.0`. Raises CtlError."""
+async def changelog_notices(fleet: Fleet, snapshot: ClusterSnapshot, target: str) -> tuple[str, ...]:
+    """What to know before the nodes run `target`, such as `shoal 0.15.0`. Raises CtlError."""
     try:
         changelog = (files("ctl") / "CHANGELOG.md").read_text(encoding="utf-8")
     except OSError as error:
@@ -27,14 +25,12 @@ async def changelog_notices(
     directives = {name for entry in entries for name in entry.conditions} - {*FEATURES}
     settings = await current_settings(fleet, snapshot, sorted(directives))
     holding = {name for each in settings.values() for name in each if each[name] not in ("", "0", "no")}
-    holding |= await used_features(fleet, snapshot)
-    return notices(entries, holding if is_local else holding | {REMOTE})
+    return notices(entries, holding | await used_features(fleet, snapshot))
 
 
 async def used_features(fleet: Fleet, snapshot: ClusterSnapshot) -> set[str]:
     """Those of SEARCH and MODULES that some node uses; both if one does not say."""
     used: set[str] = set()
-    # Not FT._LIST: for that, an old node would import files that may have been replaced.
     for answer in await call_each(
         fleet, [view.address for view in snapshot.views], ["INFO", SEARCH, MODULES]
     ):

@@ -24,7 +24,7 @@ from ctl.core.execute.keys.rdb import READ_BYTES, Cutter, kind_in
 from ctl.core.execute.keys.replication_link import link_errors, open_link
 from ctl.core.execute.read.gather import view_of
 from ctl.core.plan import proxy
-from ctl.core.plan.engines import lacks_voters, limits_databases, replica_version
+from ctl.core.plan.engines import limits_databases, replica_version
 from ctl.errors import CtlError, RevertedError
 from ctl.local.execute import cluster as local
 from ctl.local.execute.cluster import LocalCluster, LocalNode
@@ -163,7 +163,7 @@ async def _start(
         )
         raise CtlError(f"with {what} it {why}{key}", way) from error
     else:
-        keeps_voters = context.roster.voters and not lacks_voters(step.name)
+        keeps_voters = context.roster.voters and not step.name  # the plan has judged a known program
         if keeps_voters and (await view_of(context.fleet, trial.address(node))).voter_set is None:
             raise CtlError("it does not support named voters", SWITCH_BACK)
     finally:

@@ -6,11 +6,8 @@ conditions must hold:
 
     search       the cluster has a search index
     modules      a node has loaded a Python module
-    remote       ctl did not start the nodes, so they may run in containers or under systemd
     a directive  its value on some node is not empty, 0 or no
     minor        never: the entry asks for no step, and is unlikely to break a program
-
-A paragraph of whole sentences is an entry too if it has such a comment.
 """
 
 from __future__ import annotations
@@ -22,7 +19,7 @@ from typing import NamedTuple
 from ctl.core.plan.engines import is_since
 from ctl.text import count
 
-FEATURES = SEARCH, MODULES, REMOTE, MINOR = "search", "modules", "remote", "minor"
+FEATURES = SEARCH, MODULES, MINOR = "search", "modules", "minor"
 _CONDITIONS = re.compile(r"\s*<!-- if: (.*?) -->")
 _LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 _OF_DOWNGRADES = re.compile(r"downgrad|earlier versions.* cannot|cannot .* earlier versions", re.IGNORECASE)
@@ -46,16 +43,13 @@ def parse(changelog: str) -> Iterator[Entry]:
             text = _LINK.sub(r"\1", _CONDITIONS.sub("", line))
             if text.startswith("- "):
                 yield Entry(version, introduction + text[2:], conditions or shared)
-            elif conditions and text.endswith("."):
-                yield Entry(version, text, conditions)
-                introduction, shared = "", frozenset()
             else:
-                is_subject = text.endswith((":", "**")) and text != "Other changes:"
-                introduction, shared = f"{text.strip('*:')}: " if is_subject else "", conditions
+                is_subject = text.endswith(":") and text != "Other changes:"
+                introduction, shared = f"{text} " if is_subject else "", conditions
 
 
 def between(entries: Iterable[Entry], servers: Collection[str], target: str) -> list[Entry]:
-    """The entries that concern a switch from `servers` to `target`, which are names like `shoal 0.9.0`."""
+    """The entries that concern a switch from `servers` to `target`, which are names like `shoal 0.15.0`."""
     ours = [server for server in servers if server.startswith("shoal ") and target.startswith("shoal ")]
     return [
         entry

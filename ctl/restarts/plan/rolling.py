@@ -9,7 +9,7 @@ from typing import NamedTuple
 from ctl.access.plan.users import Users, shared
 from ctl.changes.plan.change import Restart, Step, TrialStart
 from ctl.core.plan.clocks import require_no_skew
-from ctl.core.plan.engines import check_compatible, lacks_voters
+from ctl.core.plan.engines import LAST_RELEASE, check_compatible, is_outdated_shoal, is_supported_shoal
 from ctl.core.plan.steps import ArgumentError, PlanError
 from ctl.health.plan.findings.finding import names
 from ctl.health.plan.findings.streams import has_skipped
@@ -175,6 +175,12 @@ def plan_upgrade(
 
     `settings` are those of PERSISTENCE, by node id.
     """
+    if outdated := [member for member in snapshot.members if is_outdated_shoal(member.server)]:
+        raise PlanError(
+            f"{names(outdated, 'is')} too old: a rolling upgrade needs Shoal {LAST_RELEASE} or later",
+            "Stop all nodes, install the new version, and start them: they keep their files. "
+            "For a local cluster, run `ctl cluster stop` and `ctl cluster start`. Read CHANGELOG.md first.",
+        )
     require_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]
     if twice := next((member for member in named if named.count(member) > 1), None):
@@ -199,6 +205,8 @@ def already_running(upgrade: Upgrade, program: ServerProgram) -> tuple[str, ...]
 
 def check_mixed_versions(snapshot: ClusterSnapshot, program: ServerProgram) -> None:
     """Raises PlanError if the program cannot share a cluster with the current servers, even briefly."""
+    if is_outdated_shoal(program.name):
+        raise PlanError(f"{program.name} is too old to join this cluster", f"Use {LAST_RELEASE} or later.")
     if snapshot.unsharded and program.name.startswith(("redis ", "valkey ")):
         raise refusal(program.name)
     there = {member.server for member in snapshot.members if member.server}
@@ -210,7 +218,7 @@ def check_mixed_versions(snapshot: ClusterSnapshot, program: ServerProgram) -> N
 
 def before_upgrade(snapshot: ClusterSnapshot, program: ServerProgram) -> tuple[Step, ...]:
     """The step back to Redis's rule, if the program is known to support no other."""
-    return voter_steps(snapshot, ()) if lacks_voters(program.name) else ()
+    return voter_steps(snapshot, ()) if program.name and not is_supported_shoal(program.name) else ()
 
 
 def upgrade_steps(upgrade: Upgrade, program: ServerProgram, before: Sequence[Step] = ()) -> tuple[Step, ...]:

@@ -57,7 +57,7 @@ def needs_replicas(member: Member) -> bool:
 
 
 def has_grace_period(member: Member) -> bool:
-    """Whether it can pause writes while it lacks replicas. Redis, Valkey and older versions refuse them."""
+    """Whether it can pause writes while it lacks replicas. Redis and Valkey refuse them."""
     return member.view is not None and "grace_period_active" in member.view.info
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from ctl.changes.plan.change import SetVoters
-from ctl.core.plan.engines import KEEPS_RECORDS, is_since
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.roles.plan.durable import CONFIRMED, POLICY, confirmation, unrecorded_replica
 from ctl.roles.plan.voters import best_voters, voter_steps
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
@@ -60,12 +60,12 @@ def after_setting(snapshot: ClusterSnapshot, settings: Mapping[str, str]) -> tup
 def after_upgrade(
     snapshot: ClusterSnapshot, upgraded: Iterable[Member], server: str
 ) -> tuple[SetVoters, ...]:
-    """The step that names voters, if the last old nodes of a durable cluster change to `server` ("": any)."""
-    old = {each.node_id for each in snapshot.members if not (each.view and each.view.record_state)}
+    """The step that names voters, if a durable cluster's last other servers change to `server` ("": any)."""
+    others = {each.node_id for each in snapshot.members if not (each.view and each.view.record_state)}
     if (
-        not old
-        or old - {each.node_id for each in upgraded}
-        or (server and not is_since(server, KEEPS_RECORDS))
+        not others
+        or others - {each.node_id for each in upgraded}
+        or (server and not is_supported_shoal(server))
     ):
         return ()
     return _first_voters(snapshot) if any(map(confirmation, snapshot.slot_owners)) else ()

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ctl.changes.plan.change import Move
-from ctl.core.plan.engines import is_since
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.core.plan.sizes import MIB, size
 from ctl.core.plan.steps import PlanError
 from ctl.snapshot import (
@@ -28,7 +28,6 @@ from ctl.snapshot import (
 from ctl.text import count, listed
 from node.base.size_limits import EXEMPT_BACKLOG_BYTES
 
-_EXEMPTS_BUFFERS = ("shoal", (0, 11))
 COMPRESSIBLE_BYTES = range(64, (128 << 10) + 1)  # the lengths of strings that a node may compress
 NEARLY_FULL, FULL = 0.9, 0.98  # of the limit
 COPY_GROWTH, COPY_EXTRA_BYTES = 1.25, 2 << 20  # what a replica with its primary's encodings may use
@@ -38,7 +37,7 @@ EVICTS = "will evict keys to make room"
 
 def exempts_buffers(info: Mapping[str, str]) -> bool:
     """Whether the server leaves unread replies and the start of its backlog out of maxmemory."""
-    return is_since(server_name(info), _EXEMPTS_BUFFERS)
+    return is_supported_shoal(server_name(info))
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,7 +109,5 @@ def test_ctrl_c_while_files_are_checked_ends_it(
     assert keys_in(target) == 0
 
 
-def test_a_pause_without_a_cut_over_is_pointed_out(target: Any, saved: Path) -> None:
-    warning = "--pause has no effect without --cutover"
-    assert warning in target("import", str(saved), "--dry-run", "--pause", "5")
-    assert warning not in target("import", str(saved), "--dry-run")
+def test_a_pause_without_a_cutover_is_refused(target: Any, saved: Path) -> None:
+    assert "--pause is for --cutover" in target("import", str(saved), "--yes", "--pause", "5", status=2)

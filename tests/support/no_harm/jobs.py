@@ -248,5 +248,5 @@ class Restore(Job):
 
 
 def job_for(world: World, step: Step) -> Job:
-    kinds = {"import": Import, "backup": Archive if step.follows else Backup, "restore": Restore}
+    kinds = {"import": Import, "backup": Backup, "archive": Archive, "restore": Restore}
     return kinds[step.verb.split()[0]](world, step)

@@ -45,8 +45,8 @@ VERBS = {
     "import --live --scan": Verb(1, _OF_IMPORT, 10),
     "backup": Verb(5, _OF_SOURCE, 85),
     "backup --test-restore": Verb(1, _OF_SOURCE, 170),
-    "backup --follow": Verb(3, _OF_SOURCE, 10),
-    "backup --follow --every 2s": Verb(2, _OF_SOURCE, 10),
+    "archive": Verb(3, _OF_SOURCE, 10),
+    "archive --every 2s": Verb(2, _OF_SOURCE, 10),
     "restore": Verb(3, (*_OF_CTL, "target stalls"), 50),
     "restore --at": Verb(4, (*_OF_CTL, "target stalls"), 100),
 }
@@ -66,7 +66,7 @@ class Step:
 
     @property
     def follows(self) -> bool:
-        return "--live" in self.verb or "--follow" in self.verb
+        return "--live" in self.verb or self.verb.startswith("archive")
 
 
 @dataclass(frozen=True)
@@ -89,10 +89,8 @@ def choose(seed: int) -> Scenario:
     rng, steps = Random(seed), list[Step]()
     while len(steps) < STEPS:
         [name] = rng.choices(list(VERBS), [each.weight for each in VERBS.values()])
-        has_origin = any(
-            each.verb.startswith("backup") and each.follows == ("--at" in name) for each in steps
-        )
-        if name.startswith("backup") and "--follow" not in name and not has_origin:
+        has_origin = any(each.verb.startswith("archive" if "--at" in name else "backup") for each in steps)
+        if name.startswith("backup") and not has_origin:
             steps.append(Step("backup", {}))  # so that there is one to lose
         if has_origin or not name.startswith("restore"):
             steps.append(_step(rng, name))

@@ -51,7 +51,6 @@ class Topology:
         self._is_stale = trio.Event()
         self._roles: dict[Address, int] = {}
         self._failure = ""
-        self._without_fence: set[tuple[str, str]] = set()  # IDs, with the release that they ran
         self._adopt(snapshot)
 
     def _adopt(self, snapshot: ClusterSnapshot) -> None:
@@ -92,11 +91,9 @@ class Topology:
     async def read_round(self) -> tuple[ShardState, ...]:
         """Reads between transactions across shards. Raises InvalidRoundError."""
         asked = {node_id: self.primaries[node_id] for node_id in self.reports.keys() & self.primaries.keys()}
-        aware = [each for each in asked.values() if (each.node_id, each.server) not in self._without_fence]
-        async with fenced(self.fleet, aware) as fence:
+        async with fenced(self.fleet, asked.values()) as fence:
             first = await self._read_all(asked)
             second = await self._read_all(imports_in(first))
-        self._without_fence.update((node_id, asked[node_id].server) for node_id in fence.unaware)
         try:
             states = shard_states(first, second)
         except InvalidRoundError as error:

@@ -19,7 +19,7 @@ BATCH_HINTS = 64
 
 
 class TemplateSender:
-    """Templates are only hints, so a node may refuse them, as Redis, Valkey and older releases do."""
+    """Templates are only hints, so a node may refuse them, as Redis and Valkey do."""
 
     def __init__(self, routes: SlotRouter) -> None:
         self._routes = routes

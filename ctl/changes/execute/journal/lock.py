@@ -14,7 +14,7 @@ A shard may refuse or pause writes, and the change may be the remedy for that. c
 connection, or when it has been idle for a lease. Each ctl first sets its key or its claim, and then looks for
 those of others, so at least one of two sees the other. The key is written as soon as that is possible again.
 
-Redis, Valkey and Shoal before 0.11 may evict the key from a full cache. The holder makes a claim at its next
+Redis and Valkey may evict the key from a full cache. The holder makes a claim at its next
 renewal; until then, another ctl can take the lock, and the first one stops if it sees that.
 
 Guaranteed: if two ctl processes reach the same primary of that slot, only one works. `check` is called before
@@ -56,9 +56,6 @@ from node.resp.client import LinkError, Reply, ReplyError
 from node.resp.stream import TimedOut
 
 KEY = b"{shoal-ctl}:lock"
-MARKER_PREFIX = b"shoal-ctl:restart:"  # an earlier ctl may have left such a key, which lasts a day
-CTL_KEYS = (KEY, MARKER_PREFIX + b"*")
-"""The patterns for `is_ctl_key`."""
 LEASE_S = 6.0
 CREATION_LEASE_S = 30.0
 LEASE_NODES = 50
@@ -72,7 +69,7 @@ _CLAIM = rb" name=%b:(\S+) .*?\bidle=(\d+)"
 
 def is_ctl_key(key: bytes) -> bool:
     """Whether `key` is ctl's own. Such a key is neither copied nor compared."""
-    return key == KEY or key.startswith(MARKER_PREFIX)
+    return key == KEY
 
 
 class LockedError(CtlError):

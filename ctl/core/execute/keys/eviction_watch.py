@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.memory import memory_remedy
-from ctl.core.plan.engines import is_since
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.errors import CtlError
 from ctl.slots.plan.capacity import Capacity
 from ctl.snapshot import Address, parse_info, server_name
@@ -24,7 +24,6 @@ KEY_BYTES = 100
 GROWTH = 2
 """Allows for values that are larger in memory than as they are sent, and for the request's buffer."""
 MARK = ("CLIENT", "SETINFO", "LIB-NAME", SPARES_KEYS)
-_KNOWS_MARKS = ("shoal", (0, 14))
 
 
 def needed_bytes(commands: Iterable[Sequence[str | int | bytes]]) -> int:
@@ -68,7 +67,7 @@ class EvictionWatch:
             self._unwatched.add(node)
         elif not size_bytes and capacity.used_bytes > capacity.limit_bytes:
             problem = f"{node} is above its maxmemory and is about to evict keys"
-        elif not is_since(server_name(info), _KNOWS_MARKS):
+        elif not is_supported_shoal(server_name(info)):
             problem = capacity.shortage(size_bytes)
         if problem:
             raise CtlError(problem, await memory_remedy(self._fleet, node, size_bytes))

@@ -2,7 +2,7 @@
 
 Redis and Valkey exit if they cannot write nodes.conf, which every change of members, roles or slots needs.
 
-Shoal holds space back for that file. It is not asked, since older versions would exit at the question.
+Shoal holds space back for that file, so it is not asked.
 """
 
 from __future__ import annotations

@@ -357,7 +357,7 @@ def hint_for(reason: str, program: str = "ctl cluster") -> str:
     if NO_CLUSTER in reason:
         return (
             "Start it with --cluster-enabled yes. If sentinels watch it, use `ctl sentinel`. "
-            "If it is a proxy port that denies INFO or predates Shoal 0.11, give a node's own port."
+            "If it is a proxy port that denies INFO, give a node's own port."
         )
     if STRANGER in reason or NO_COMMAND in reason:
         return "Is it a sentinel? Then use `ctl sentinel`."

@@ -150,7 +150,7 @@ def missing_records(inspection: Inspection) -> Iterator[Finding]:
     if not (lacking := lacking_records(snapshot)):
         return
     if not support_records(snapshot.views):
-        action = "Upgrade every node to Shoal 0.11 or later: ctl cluster upgrade"
+        action = "Run Shoal on every node: ctl cluster upgrade"
     elif snapshot.named_voters:
         action = "Bring back or add the replicas that a write needs. The record then appears by itself."
     else:

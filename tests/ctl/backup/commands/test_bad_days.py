@@ -204,7 +204,7 @@ def test_an_archiver_with_one_backup_asks_for_space(
 ) -> None:
     back_up(ctl, source, folder := tmp_path / "backups", "--keep-last", "9")
     limit_disk(monkeypatch, folder, -1)
-    follow = ("backup", str(folder), "--follow", "--addr", source.address)
+    follow = ("archive", str(folder), "--addr", source.address)
     assert "one more backup" in ctl(*follow, status=1)
     assert "no space" in ctl(*follow, "--store-with=false", "--fetch-with=false", status=1)
 
@@ -245,10 +245,10 @@ def test_an_archiver_starts_and_prunes_on_a_full_disk(
         wait_until(lambda: sum(each.time_ms > written_ms for each in running.index().starting_points) > 1)
         assert running.stop() == 0
     limit_disk(monkeypatch, folder, -20_000)
-    refusal = ctl("backup", str(folder), "--follow", "--addr", source.address, status=1)
+    refusal = ctl("archive", str(folder), "--addr", source.address, status=1)
     assert "lower --keep-… options" in refusal
-    wrong = ("--follow", "--addr", target.address, "--keep-changes", "0.001s")
-    assert "another cluster" in ctl("backup", str(folder), *wrong, status=2)
+    wrong = ("--addr", target.address, "--keep-changes", "0.001s")
+    assert "another cluster" in ctl("archive", str(folder), *wrong, status=2)
 
     async def write(_: list[Event]) -> None:
         source.call("SET", "key", "new")

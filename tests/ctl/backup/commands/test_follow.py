@@ -279,9 +279,7 @@ def test_a_full_disk_ends_it_and_the_next_run_continues(follow: Follow) -> None:
     it.cluster.nodes[0].call("SET", "large", random.randbytes(100_000))
     assert it.archiver.process.wait(TIMEOUT_S) == 1
     assert "file too large" in it.archiver.output
-    refusal = it.ctl(
-        "backup", str(it.archiver.folder), "--follow", "--addr", it.target.nodes[0].address, status=2
-    )
+    refusal = it.ctl("archive", str(it.archiver.folder), "--addr", it.target.nodes[0].address, status=2)
     assert "the archive of another cluster" in refusal
     it.write()
     it.archiver.start()
@@ -293,11 +291,4 @@ def test_a_missing_permission_is_an_error(target: Cluster, ctl: Any, tmp_path: P
     [node] = target.nodes
     node.call("ACL", "SETUSER", "archiver", "on", ">secret", "+@all", f"-{command}")
     login = ("--addr", node.address, "--user", "archiver", "--password", "secret")
-    assert "The user needs the commands" in ctl(
-        "backup", str(tmp_path / "b"), "--follow", *login, status=None
-    )
-
-
-@pytest.mark.parametrize("option", ["--list", "--verify", "--dry-run", "--html=page.html"])
-def test_options_without_an_effect_are_refused(ctl: Any, tmp_path: Path, option: str) -> None:
-    assert "cannot be combined" in ctl("backup", str(tmp_path / "b"), "--follow", option, status=2)
+    assert "The user needs the commands" in ctl("archive", str(tmp_path / "b"), *login, status=None)

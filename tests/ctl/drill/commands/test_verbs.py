@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -28,8 +27,6 @@ from ctl.drill.plan.history import Write, WriteOutcome
 from ctl.drill.plan.records import DrillRecords
 from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
-from ctl.snapshot import Address
-from node.resp.client import ReplyError
 from verbs import begun
 from waiting import wait_until, wait_until_async
 
@@ -334,18 +331,6 @@ def test_a_partition_does_not_wait_for_the_node_timeout(
         "has taken over",
     ):
         assert part in " ".join(said)
-
-
-def test_an_earlier_release_gets_the_cut_that_it_knows() -> None:
-    async def call(_node: Address, *args: str | int) -> None:
-        if "DARK" in args:
-            raise ReplyError("ERR a peer is a node id or host:port, not 'DARK'")
-        accepted.append(args)
-
-    accepted: list[tuple[str | int, ...]] = []
-    cut = {Address("127.0.0.1", 7000): ("CUT-OFF", 10, "DARK", "127.0.0.1:7001")}
-    trio.run(faults.DebugFault(cut, SimpleNamespace(call=call)).inject)
-    assert accepted == [("DEBUG", "FAULT", "CUT-OFF", 10, "127.0.0.1:7001")]
 
 
 @pytest.mark.quick

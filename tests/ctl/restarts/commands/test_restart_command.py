@@ -12,7 +12,6 @@ import pytest
 from redis import RedisError
 
 from programs import program
-from shoal.testing import Node
 from small_clusters import Create, kill_command, send
 from waiting import wait_until
 
@@ -172,26 +171,3 @@ def test_a_killed_node_has_its_latest_file(ctl: Any, upgrade: Upgrade, port: int
     send(port, "SET a newer")
     upgrade("", status=0, stop=kill_command(port))
     assert send(port, "GET a") == "newer"
-
-
-def test_resume_ignores_the_marker_of_an_earlier_ctl(
-    ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path
-) -> None:
-    upgrade("", f"! mkdir {tmp_path}/failed")
-    [journal] = ctl.directory.parent.rglob("*.journal")
-    text = journal.read_text()
-    assert '"failed_run_id"' in text
-    journal.write_text(text.replace('"failed_run_id"', '"marker":"shoal-ctl:restart:1","failed_run_id"'))
-    ctl("resume", f"--addr=127.0.0.1:{port}", "--yes")
-
-
-def test_a_leftover_marker_is_no_data(ctl: Any, port: int, tmp_path: Path) -> None:
-    send(port, "SET shoal-ctl:restart:1 x", "CONFIG SET repl-diskless-sync-delay 0")
-    ctl("backup", backup := str(tmp_path / "backup"), "--test-restore")
-    send(port, "FLUSHALL")
-    ctl("restore", backup, "--yes")
-    with Node(config={"repl-diskless-sync-delay": 0}) as source:
-        source.call("SET", "shoal-ctl:restart:2", "")
-        ctl("import", source.address, "--yes")
-        ctl("verify", source.address, "--ignore-extra")
-    assert send(port, "KEYS *") == ["a"]

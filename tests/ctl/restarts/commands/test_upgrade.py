@@ -428,18 +428,24 @@ def test_the_plan_names_the_changelog_entries_that_apply(
         return " ".join(ctl.json("upgrade", "--restart-command", "true", "--dry-run")["risks"])
 
     assert "changelog" not in risks().lower()
-    monkeypatch.setattr("ctl.snapshot.Member.server", "shoal 0.7.1")
+    monkeypatch.setattr("ctl.snapshot.Member.server", "shoal 0.14.0")
     before = risks()
-    assert "Changelog 0.8.0: " in before
-    assert "Changelog 0.7.1: " not in before
-    ctl("call", "--node", str(port), "FT.CREATE", "docs", "ON", "JSON", "SCHEMA", "$.t", "TEXT")
-    ctl("set-config", "appendonly", "yes", "cluster-replica-no-failover", "yes", "--yes")
-    after = risks()
-    for text in (
-        "sorts on JSON text get an error",
-        "Run BGREWRITEAOF before the upgrade",
-        "`check` exits with 1 if all replicas",
-    ):
-        assert (text in before, text in after) == (False, True)
-    assert "Private Python modules" not in after
-    assert "Kubernetes" not in after, "ctl has started these nodes"
+    assert "Changelog 0.15.0: " in before
+    assert "Changelog 0.14.0: " not in before
+    ctl("set-config", "save", "", "--yes")
+    assert ("`kept-…` copies" in before, "`kept-…` copies" in risks()) == (True, False)
+    assert "node.modules.api" not in before
+
+
+def test_nodes_before_the_last_release_are_refused(
+    ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ctl("create", "--nodes", "2", "--base-port", str(free_run(2)))
+    record = (ctl.directory / "cluster.json").read_text()
+    older = "sh -c 'echo Shoal server v=0.13.0'"
+    assert "shoal 0.13.0 is too old" in ctl("upgrade", "--server", older, "--yes", status=1)
+    monkeypatch.setattr("ctl.snapshot.Member.server", "shoal 0.13.0")
+    for options in ("--yes", "--dry-run", "--restart-command false --yes"):
+        refusal = " ".join(ctl("upgrade", *options.split(), status=1).split())
+        assert "Stop all nodes, install the new version, and start them" in refusal
+    assert (ctl.directory / "cluster.json").read_text() == record, "the same processes run"

@@ -1,4 +1,4 @@
-"""A real cluster of an earlier release is upgraded under load, as docs/upgrading.md says."""
+"""A real cluster of the last release is upgraded under load, as docs/upgrading.md says."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from redis import Redis, RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
 
 from node.base.version import SHOAL_VERSION
-from release_builds import BUILDS, ROOT, built_release
+from release_builds import ROOT, built_release
 from shoal.commands import PACKAGES
 from waiting import TIMEOUT_S, wait_until
 
@@ -29,14 +29,7 @@ pytestmark = pytest.mark.slow
 
 PACE_S = 0.02  # between the writes of one client
 
-# Each takes minutes to build, so the others are tested only where they have been built.
-COMMITS = ["60e8489d", "e2f0ad68", *[each for each in ("868e9538", "01c99a7d") if (BUILDS / each).exists()]]
-# These create a durable cluster without voters, and so without records.
-WITHOUT_VOTERS = ("e2f0ad68", "868e9538")
-CASES = [
-    *itertools.product(COMMITS, ("ordinary", "durable")),
-    *((commit, "durable with voters") for commit in COMMITS if commit in WITHOUT_VOTERS),
-]
+COMMIT = "7ad9cb01"
 
 
 class Installation:
@@ -103,17 +96,15 @@ def assert_kept(proxy_port: int, acknowledged: dict[str, list[int]]) -> None:
         assert client.ft("numbers").search("*").total == client.dbsize()
 
 
-@pytest.mark.parametrize(("commit", "mode"), CASES)
+@pytest.mark.parametrize("mode", ["ordinary", "durable"])
 def test_every_acknowledged_write_is_kept(
-    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, commit: str, mode: str
+    ctl: Any, free_run: Callable[[int], int], tmp_path: Path, mode: str
 ) -> None:
     """The ordinary cluster's files are replaced while it runs; the durable one gets a second environment."""
-    installation, home = Installation(tmp_path / "old", built_release(commit)), ctl.directory
+    installation, home = Installation(tmp_path / "old", built_release(COMMIT)), ctl.directory
     proxy_port = free_run(8)
     options = f"--yes --base-port {proxy_port + 1} --proxy-port {proxy_port} --timeout 120".split()
     installation.ctl(home, "create", *options, *(["--durable"] if mode != "ordinary" else []))
-    if mode == "durable with voters":
-        installation.ctl(home, "voters", "--auto", "--yes")
     clients = {
         "direct": RedisCluster("127.0.0.1", proxy_port + 1, socket_timeout=TIMEOUT_S),
         "proxied": Redis(port=proxy_port, socket_timeout=TIMEOUT_S),
@@ -127,7 +118,7 @@ def test_every_acknowledged_write_is_kept(
             installation.install(ROOT)
         assert "6 nodes run another version" in " ".join(ctl("start").split()), "as in make up"
         plan = ctl("upgrade", "--dry-run")
-        assert ("Changelog 0.12.0: " in plan) == (commit != "60e8489d"), "only entries of later versions"
+        assert f"Changelog {SHOAL_VERSION}: " in plan
         upgraded = installation.ctl(home, "upgrade", "--yes")["upgraded"]
         assert "no-record" not in ctl("check", "--json", status=None)
     assert [node["after"] for node in upgraded] == [f"shoal {SHOAL_VERSION}"] * 6

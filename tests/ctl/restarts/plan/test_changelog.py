@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from ctl.restarts.plan.changelog import FEATURES, REMOTE, SEARCH, between, notices, parse
+from ctl.core.plan.engines import LAST_RELEASE
+from ctl.restarts.plan.changelog import FEATURES, SEARCH, between, notices, parse
 from node.base.version import SHOAL_VERSION
 from node.config.table import BY_NAME
 
@@ -62,30 +63,16 @@ def test_the_changelog_is_well_formed():
     text = (Path(__file__).parents[4] / "CHANGELOG.md").read_text()
     entries = list(parse(text))
     assert text.split("\n## ")[1].startswith(f"{SHOAL_VERSION}\n")
-    assert len(entries) == len(re.findall(r"\n- |\n\S.*\. <!-- if: ", text))
+    releases = [*dict.fromkeys(re.findall(r"\n## (\d+\.\d+)", text))]
+    assert releases[1] == LAST_RELEASE
+    assert len(entries) == len(re.findall(r"\n- ", text))
     for entry in entries:
         assert entry.is_in(f"shoal {SHOAL_VERSION}")
         assert "<!--" not in entry.text
         assert all(name.encode() in BY_NAME for name in entry.conditions - {*FEATURES}), entry
 
 
-@pytest.mark.parametrize(
-    ("condition", "word"),
-    [
-        (REMOTE, "Kubernetes"),
-        (REMOTE, "SHOAL_ADDR"),
-        ("cluster-archived-until", "archiver"),
-        ("cluster-replica-no-failover", "`check` exits with 1"),
-    ],
-)
-def test_an_upgrade_from_0_10_warns_only_those_concerned(condition, word):
+def test_an_ordinary_upgrade_fits_on_a_screen():
     text = (Path(__file__).parents[4] / "CHANGELOG.md").read_text()
-    entries = between(parse(text), ["shoal 0.10.0"], "shoal 0.13.0")
-    assert word in str(notices(entries, {condition}))
-    assert word not in str(notices(entries, set()))
-
-
-def test_an_ordinary_upgrade_from_0_10_fits_on_a_screen():
-    text = (Path(__file__).parents[4] / "CHANGELOG.md").read_text()
-    entries = between(parse(text), ["shoal 0.10.0"], "shoal 0.13.0")
+    entries = between(parse(text), [f"shoal {LAST_RELEASE}.0"], f"shoal {SHOAL_VERSION}")
     assert len(" ".join(notices(entries, {"cluster-proxy-port", "maxmemory", "save"})).split()) < 250

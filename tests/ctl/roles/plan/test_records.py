@@ -63,14 +63,14 @@ def test_turning_the_mode_on_names_voters(clusters, state, settings, names_voter
     assert bool(after_setting(three_shards(clusters, cluster_shard_record=state), settings)) == names_voters
 
 
-def test_the_upgrade_of_the_last_old_node_names_voters(clusters):
+def test_the_upgrade_of_the_last_other_server_names_voters(clusters):
     old = three_shards(clusters, confirmation_state="ok")
-    [step] = after_upgrade(old, old.members, "shoal 0.11.0")
+    [step] = after_upgrade(old, old.members, "shoal 0.15.0")
     assert len(step.voters) == 5
-    assert not after_upgrade(old, old.members[1:], "shoal 0.11.0")
-    assert not after_upgrade(old, old.members, "shoal 0.10.0")
+    assert not after_upgrade(old, old.members[1:], "shoal 0.15.0")
+    assert not after_upgrade(old, old.members, "valkey 9.1.0")
     ordinary = three_shards(clusters)
-    assert not after_upgrade(ordinary, ordinary.members, "shoal 0.11.0")
+    assert not after_upgrade(ordinary, ordinary.members, "shoal 0.15.0")
 
 
 def test_a_joining_node_gets_the_durable_directives_and_keeps_stricter_ones():

@@ -172,7 +172,7 @@ def test_other_servers_enter_under_the_rule_of_redis(cluster: Any) -> None:
     snapshot, back = cluster("axy", "axy"), (SetVoters((), ids("axy")),)
     assert before_joining(snapshot, snapshot.views[0]) == ()
     assert before_joining(snapshot, replace(snapshot.views[0], info={})) == back
-    for name, steps in {"valkey 9.1.0": back, "shoal 0.8.0": back, "shoal 1.0.0": (), "": ()}.items():
+    for name, steps in {"valkey 9.1.0": back, "shoal 1.0.0": (), "": ()}.items():
         assert before_upgrade(snapshot, ServerProgram((), {}, "", name)) == steps
 
 

@@ -124,18 +124,18 @@ def test_evictions_for_notifications_fail_an_import(
     assert "evicted meanwhile" in run("import", "--scan", "--cutover", "--yes", status=1)
 
 
-@pytest.mark.parametrize("options", ["", "--ignore-maxmemory", "--follow"])
+@pytest.mark.parametrize("verb", ["backup", "archive"])
 def test_a_backup_accepts_a_backlog_above_the_free_memory(
-    ctl: Any, full: Server, tmp_path: Path, options: str
+    ctl: Any, full: Server, tmp_path: Path, verb: str
 ) -> None:
     send(full.port, "CONFIG SET repl-backlog-size 10mb repl-diskless-sync-delay 0")
     common = "--addr", full.address
-    if options == "--follow":
+    if verb == "archive":
         with Archiver(tmp_path / "b", *common) as archiver:
             assert archiver.stop() == 0
             assert "failed" not in archiver.output
     else:
-        ctl("backup", str(tmp_path / "b"), *common, *options.split())
+        ctl("backup", str(tmp_path / "b"), *common)
     assert full.call("DBSIZE") == 100
 
 
