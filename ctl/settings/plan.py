@@ -77,7 +77,7 @@ def _limit_bytes(maxmemory: str, info: Mapping[str, str]) -> int:
 
 
 def _victims(policy: str) -> str:
-    """allkeys, volatile or noeviction."""
+    """Which keys the policy evicts: allkeys, volatile or noeviction."""
     return policy.partition("-")[0]
 
 

@@ -23,7 +23,7 @@ from ctl.local.execute.node_files import read_text, settings_files
 
 @dataclass(frozen=True, slots=True)
 class Baseline:
-    """`digests` are by directive or `user NAME`. The node had saved or loaded it `saves` times by `at_s`."""
+    """A node.conf's digests, by directive or `user NAME`, after the node's `saves` uses of it by `at_s`."""
 
     digests: dict[str, str]
     saves: int

@@ -37,9 +37,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import trio
-
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.tls import TlsOptions
 from ctl.errors import CtlError, UsageError
 from ctl.local.execute.baseline import record_start
@@ -332,7 +331,7 @@ def _original(directory: Path, record: dict[str, Any]) -> Path | None:
 
 
 def _directory_in_conf(directory: Path, record: dict[str, Any]) -> Path | None:
-    """Older records name no directory, and a moved one names the new directory once it is saved."""
+    """The cluster's directory according to a node.conf. The record may name none, or the new one."""
     for node in record["nodes"]:
         with suppress(OSError):
             text = (directory / str(node["port"]) / "node.conf").read_text(errors="surrogateescape")
@@ -589,8 +588,8 @@ async def wait_ready(
 async def _wait_ready(
     cluster: LocalCluster, node: LocalNode, fleet: Fleet, timeout_s: float, pause_s: float
 ) -> None:
-    deadline_s = trio.current_time() + timeout_s
-    while trio.current_time() <= deadline_s:
+    polling = Polling(timeout_s, every_s=pause_s)
+    while True:
         # Checked first: if the node could not bind its port, another process may be answering there.
         if not node.running:
             pid = node.process.pid if node.process else 0
@@ -611,9 +610,9 @@ async def _wait_ready(
         except ReplyError as error:
             if error.code != "LOADING":
                 return
-            deadline_s = trio.current_time() + timeout_s
-        await trio.sleep(pause_s)
-    raise CtlError(f"node {node.port} does not answer {timeout_s:g} s after its start")
+            polling = Polling(timeout_s, every_s=pause_s)
+        if not await polling.pause():
+            raise CtlError(f"node {node.port} does not answer {timeout_s:g} s after its start")
 
 
 async def stop(

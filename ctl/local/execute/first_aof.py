@@ -7,10 +7,9 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-import trio
-
 from ctl.core.execute.connect.fleet import Fleet, concurrently
-from ctl.core.execute.read.aof import POLL_EVERY_S, may_be_writing_first
+from ctl.core.execute.connect.polling import Polling
+from ctl.core.execute.read.aof import may_be_writing_first
 from ctl.errors import CtlError
 from ctl.health.plan.findings.disks import cannot_append
 from ctl.local.execute.cluster import LocalCluster, LocalNode
@@ -46,13 +45,12 @@ async def await_complete_aofs(
     say: Callable[[str], None],
     timeout_s: float,
 ) -> None:
-    """Precedes a stop, since a node cannot exit during its first rewrite, and exits without the writes that
-    it has failed to append. Raises CtlError after `timeout_s`.
+    """Waits until the nodes' AOFs are complete; raises CtlError after `timeout_s`. A node cannot exit during
+    its first rewrite, and exits without the writes that it has failed to append.
     """
-    deadline_s = trio.current_time() + timeout_s
 
     async def obstacle(node: LocalNode) -> tuple[str, str] | None:
-        """A phrase and its remedy."""
+        """Why the node cannot stop yet, and the remedy."""
         info = await info_of(local, node, fleet)
         if may_be_writing_first(info, loaded_aof(local, local.address(node))):
             return "is still writing its AOF", "Try again with a longer --timeout."
@@ -66,12 +64,12 @@ async def await_complete_aofs(
         if not (found := await obstacle(node)):
             return
         say(f"{local.address(node)} {found[0]}")
-        while found := await obstacle(node):
-            if trio.current_time() > deadline_s:
-                phrase, remedy = found
-                raise CtlError(
-                    f"after {timeout_s:g} s {local.address(node)} {phrase}", f"No node was stopped. {remedy}"
-                )
-            await trio.sleep(POLL_EVERY_S)
+        async for _ in Polling(timeout_s):
+            if not (found := await obstacle(node)):
+                return
+        phrase, remedy = found
+        raise CtlError(
+            f"after {timeout_s:g} s {local.address(node)} {phrase}", f"No node was stopped. {remedy}"
+        )
 
     await concurrently(partial(one, node) for node in nodes if not node.is_sentinel)

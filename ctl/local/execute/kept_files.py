@@ -35,7 +35,7 @@ from node.formats.kept_names import KEPT_PREFIXES
 async def keep_removed(
     cluster: LocalCluster, address: Address | None, fleet: Fleet, on_event: OnEvent
 ) -> None:
-    """Precedes a removal, which flushes the node: links its files into the cluster's directory.
+    """Links a node's files into the cluster's directory, before a removal flushes the node.
 
     Raises CtlError if that fails.
     """
@@ -78,7 +78,7 @@ async def protect_replicas(
     *,
     unattended: bool = False,
 ) -> None:
-    """Precedes the start of `nodes`. Raises CtlError if a copy cannot be made, unless it is `unattended`."""
+    """Copies replicas' data before crashed `nodes` start. A failure raises CtlError, unless `unattended`."""
     await require_surviving_others(cluster, nodes)
     servers = [node for node in cluster.servers if cluster.has_files(node)]
     crashed = [n for n in nodes if n in servers and n.process and not has_stopped_cleanly(cluster, n)]

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Mapping
 from pathlib import Path
 
-import trio
+from ctl.core.execute.connect.polling import Polling
 
 TAIL_BLOCK_BYTES = 64 * 1024
-LOOK_EVERY_S = 0.1
 
 
 def tail(path: Path, line_count: int) -> tuple[list[str], int]:
@@ -31,13 +30,12 @@ def tail(path: Path, line_count: int) -> tuple[list[str], int]:
 async def follow(paths: Mapping[str, Path], sizes: dict[str, int]) -> AsyncGenerator[tuple[str, str], None]:
     """Yields (name, line) for every line written after `sizes`, for ever. A file that shrank is reread."""
     rest = dict.fromkeys(paths, b"")
-    while True:
+    async for _ in Polling():
         for name, path in paths.items():
             data, sizes[name] = read_from(path, sizes[name])
             *lines, rest[name] = (rest[name] + data).split(b"\n")
             for line in lines:
                 yield name, line.decode(errors="replace")
-        await trio.sleep(LOOK_EVERY_S)
 
 
 def read_from(path: Path, offset: int) -> tuple[bytes, int]:

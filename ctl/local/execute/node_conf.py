@@ -217,7 +217,7 @@ def _replication(extra: Sequence[Directive]) -> list[Directive]:
 
 
 def _needs_announcing(host: str) -> bool:
-    """Loopback connections all come from 127.0.0.1, so peers would take that for the node's address."""
+    """Whether `host` is a loopback address that peers would mistake for 127.0.0.1."""
     return host.startswith("127.") and host != "127.0.0.1"
 
 

@@ -16,6 +16,7 @@ import trio
 
 from ctl.access.plan.users import understood
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.local.execute.node_conf import Directive, unquoted
@@ -28,7 +29,6 @@ NODES_CONF = "nodes.conf"
 ASIDE = "set-aside"
 COPIES_MAX = 5
 REMOVALS_MAX = 5
-LOOK_EVERY_S = 0.05
 DATA_NAMES = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof"}
 
 
@@ -224,7 +224,7 @@ class FormerFiles:
         self.measure()
 
     def measure(self) -> None:
-        """Call again once the node has exited."""
+        """Records the sizes of the AOF's files. Call it again once the node has exited."""
         with suppress(OSError):
             if self._kind == "AOF":
                 self._aof_sizes = {file: file.stat().st_size for file in files_in(self._loaded)}
@@ -271,11 +271,12 @@ async def copy_data(fleet: Fleet, node: Address, source: Path, target: Path, nam
 
 async def save_data(fleet: Fleet, node: Address) -> None:
     """Returns once the node has saved a new snapshot. Raises CtlError."""
+    polling = Polling()
     try:
         while not await _try_bgsave(fleet, node):
-            await trio.sleep(LOOK_EVERY_S)
+            await polling.pause()
         while b"rdb_bgsave_in_progress:1" in (info := await _persistence(fleet, node)):
-            await trio.sleep(LOOK_EVERY_S)
+            await polling.pause()
     except LinkError as error:
         raise UnreachableError(str(error)) from error
     except ReplyError as error:
@@ -285,7 +286,7 @@ async def save_data(fleet: Fleet, node: Address) -> None:
 
 
 async def _try_bgsave(fleet: Fleet, node: Address) -> bool:
-    """False while another snapshot runs. SCHEDULE would not do: Redis's INFO hides a scheduled save."""
+    """Starts a snapshot; False while another one runs. Redis's INFO would hide a scheduled save."""
     try:
         await fleet.call(node, "BGSAVE")
     except ReplyError as error:
@@ -301,7 +302,7 @@ async def _persistence(fleet: Fleet, node: Address) -> bytes:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Retries, because the files of an append-only directory come and go during a rewrite."""
+    """Copies a file or folder. It retries, because an AOF's files come and go during a rewrite."""
     for left in reversed(range(COPIES_MAX)):
         try:
             if source.is_dir():

@@ -18,12 +18,10 @@ from functools import partial
 from pathlib import Path
 from subprocess import PIPE, Popen
 
-import trio
-
+from ctl.core.execute.connect.polling import Polling
 from ctl.local.execute.prefork import PreforkProcess
 from node.base.platform import birth_of
 
-LOOK_EVERY_S = 0.02
 KILL_TIMEOUT_S = 5.0
 _AWAIT_START = ("/bin/sh", "-c", 'read -r _ && exec "$@" </dev/null', "sh")
 
@@ -106,7 +104,7 @@ def send_signal(process: Process, number: signal.Signals) -> None:
 
 
 async def terminate(processes: Iterable[Process], *, timeout_s: float, kill: bool) -> list[Process]:
-    """SIGTERM, then waits until all are gone; returns those that still run after `timeout_s`.
+    """Sends SIGTERM and waits for the exits; returns those that still run after `timeout_s`.
 
     With `kill`, the remaining ones then get SIGKILL and are waited for.
     """
@@ -122,9 +120,5 @@ async def terminate(processes: Iterable[Process], *, timeout_s: float, kill: boo
 
 
 async def _wait_gone(processes: list[Process], timeout_s: float) -> list[Process]:
-    deadline = trio.current_time() + timeout_s
-    while processes := [process for process in processes if is_running(process)]:
-        if trio.current_time() >= deadline:
-            return processes
-        await trio.sleep(LOOK_EVERY_S)
-    return []
+    await Polling(timeout_s).until(lambda: not any(map(is_running, processes)))
+    return list(filter(is_running, processes))

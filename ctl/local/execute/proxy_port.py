@@ -10,12 +10,11 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-import trio
-
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.plan.proxy import PORT, TLS_PORT
 from ctl.errors import CtlError, UsageError
-from ctl.local.execute.cluster import READY_EVERY_S, LocalCluster
+from ctl.local.execute.cluster import LocalCluster
 from ctl.local.execute.node_conf import Directive
 from ctl.local.execute.node_files import read_directives
 from ctl.local.execute.ports import BUS_OFFSET, is_free
@@ -65,10 +64,8 @@ async def wait_listening(cluster: LocalCluster) -> None:
     """Waits until the proxy ports are open, so that another ctl finds them in use. The wait is limited,
     because nodes that know no slot owners never open them.
     """
-    with trio.move_on_after(LISTEN_WITHIN_S):
-        for port in proxy_ports_of(cluster):
-            while is_free(cluster.host, port):
-                await trio.sleep(READY_EVERY_S)
+    ports = proxy_ports_of(cluster)
+    await Polling(LISTEN_WITHIN_S).until(lambda: not any(is_free(cluster.host, port) for port in ports))
 
 
 def ports_for_copy(cluster: LocalCluster, host: str, node_ports: Collection[int]) -> dict[int, int]:

@@ -16,15 +16,13 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 
-import trio
-
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.plan.steps import Event, OnEvent, Waiting
 from ctl.errors import CtlError
 from ctl.local.execute.ports import BUS_OFFSET
 from node.base.platform import IS_LINUX
 
 WAIT_S = 120.0
-RETRY_EVERY_S = 0.05
 
 
 @asynccontextmanager
@@ -36,17 +34,16 @@ async def reserved_ports(
     `choose` is called again under the reservation, so what it found to be free stays free. Only the
     events of its last call reach `on_event`. Raises CtlError.
     """
-    deadline_s = trio.current_time() + WAIT_S
+    polling = Polling(WAIT_S)
     while True:
         chosen = list(choose(lambda _: None))
         by_lock = {port % BUS_OFFSET: port for port in chosen}  # a bus port shares the lock of its node
         with ExitStack() as held:
             for number, port in sorted(by_lock.items()):  # one order for all, against deadlocks
                 while not _try_lock(f"port-{number}", held):
-                    if trio.current_time() > deadline_s:
-                        raise CtlError(f"another ctl has reserved port {port}", "Wait for it or stop it.")
-                    on_event(Waiting(f"another ctl has reserved port {port}"))
-                    await trio.sleep(RETRY_EVERY_S)
+                    on_event(Waiting(text := f"another ctl has reserved port {port}"))
+                    if not await polling.pause():
+                        raise CtlError(text, "Wait for it or stop it.")
             events: list[Event] = []
             if list(choose(events.append)) == chosen:
                 for event in events:

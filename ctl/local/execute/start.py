@@ -10,6 +10,7 @@ import trio
 
 from ctl.access.plan.passwords import DEFAULT
 from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import gather, gather_only, pause_after
 from ctl.core.plan.bus_contact import heard
 from ctl.core.plan.clusters import clusters_in
@@ -56,6 +57,7 @@ async def stopped_among(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> li
 
     async def settle(node: LocalNode) -> None:
         async with Fleet(cluster.sentinel_credentials if node.is_sentinel else cluster.credentials) as fleet:
+            polling = Polling()
             while node.running:
                 try:
                     await fleet.call(cluster.address(node), "PING")
@@ -63,7 +65,7 @@ async def stopped_among(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> li
                 except (ReplyError, TlsFailed):
                     return
                 except LinkError:
-                    await trio.sleep(local.READY_EVERY_S)
+                    await polling.pause()
 
     with trio.move_on_after(EXIT_WITHIN_S):
         await concurrently(partial(settle, node) for node in nodes if node.running)

@@ -15,7 +15,7 @@ PATIENCE_S = 1.0
 
 
 async def require_surviving_others(local: LocalCluster, nodes: Collection[LocalNode]) -> None:
-    """Precedes the start or stop of `nodes`, which the other nodes record. Raises PlanError."""
+    """Raises PlanError if a start or stop of `nodes` would make a shard's last copy exit on a full disk."""
     others = [node for node in local.running if node not in nodes and not is_own(local.server_of(node))]
     if nodes and others and not local.watched:
         with suppress(UnreachableError):

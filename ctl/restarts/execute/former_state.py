@@ -14,17 +14,16 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-import trio
-
 from ctl.access.plan.users import Users, shared
 from ctl.core.execute.connect.call import call_each, read_info
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.settings import readable_settings
 from ctl.core.execute.read.users import delete_users, give_users, reported_users, save, users_of
 from ctl.errors import CtlError, UnreachableError
 from ctl.health.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
 from ctl.inspection import PAUSE_USER
-from ctl.local.execute.cluster import READY_EVERY_S, LocalCluster
+from ctl.local.execute.cluster import LocalCluster
 from ctl.local.execute.node_files import FormerFiles, loaded_file
 from ctl.restarts.execute.restart import run_id_of
 from ctl.restarts.plan.rolling import FormerSettings, FormerUsers
@@ -144,7 +143,7 @@ def require_latest_file(view: NodeView, former: Mapping[str, str], then: str) ->
 
 
 def shortfall_of(view: NodeView, former: Mapping[str, str], *, has_moved: bool = False) -> str:
-    """How many keys are left, if too few. Clients hardly delete most of them, and one may be ctl's lock.
+    """Describes the loss if more than half of the keys are gone, which clients hardly explain.
 
     A node that `has_moved` to another directory must have all keys without a TTL.
     """
@@ -175,7 +174,7 @@ def _time_ms(info: Mapping[str, str]) -> int:
 
 
 async def data_settings(fleet: Fleet, node: Address) -> dict[str, str]:
-    """What `require_same_data` needs for a local node, whose choice of file ctl has checked beforehand."""
+    """Reads the settings that `require_same_data` needs. ctl has checked a local node's choice of file."""
     return await readable_settings(fleet, node, "dir", *_LIMITS)
 
 
@@ -232,7 +231,7 @@ class StateKeeper:
             self._files[member.address] = FormerFiles(conf)
 
     async def follow_stop(self) -> None:
-        """Call before the recorded nodes start again. An operator's command may have started them already."""
+        """Measures the files of the stopped nodes. An operator's command may have started them already."""
         for member in self._former:
             if member.address in self._files and not await run_id_of(self._fleet, member):
                 self._files[member.address].measure()
@@ -278,17 +277,15 @@ class StateKeeper:
             raise
 
     async def _loaded_info(self, node: Address, timeout_s: float) -> Mapping[str, str]:
-        with trio.move_on_after(timeout_s):
-            while (info := await read_info(self._fleet, node)).get("loading") != "0":
-                await trio.sleep(READY_EVERY_S)
-            return info
+        async for _ in Polling(timeout_s):
+            if (info := await read_info(self._fleet, node)).get("loading") == "0":
+                return info
         raise CtlError(f"after {timeout_s:g} s {node} has not loaded its data; check its keys and settings")
 
     async def _run_id(self, member: Member, timeout_s: float) -> str:
-        with trio.move_on_after(timeout_s):
-            while not (run_id := await run_id_of(self._fleet, member)):
-                await trio.sleep(READY_EVERY_S)
-            return run_id
+        async for _ in Polling(timeout_s):
+            if run_id := await run_id_of(self._fleet, member):
+                return run_id
         raise CtlError(f"after {timeout_s:g} s {member.name} does not answer; check its users and settings")
 
     async def _others(self, member: Member) -> list[dict[str, str]]:

@@ -8,6 +8,7 @@ from typing import Protocol
 import trio
 
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.shell import run_shell
 from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
@@ -55,7 +56,7 @@ class StopStartCommands:
         self._stop, self._start = stop, start
 
     def check(self, member: Member) -> None:
-        """A command cannot be checked before it is run."""
+        """Does nothing: a command cannot be checked before it is run."""
 
     async def stop(self, member: Member) -> None:
         await run_command(self._stop, member)
@@ -75,7 +76,7 @@ class RestartCommand:
         self._run_before = ""
 
     def check(self, member: Member) -> None:
-        """A command cannot be checked before it is run."""
+        """Does nothing: a command cannot be checked before it is run."""
 
     async def stop(self, member: Member) -> None:
         """Runs the command, which also starts the node again."""
@@ -84,10 +85,9 @@ class RestartCommand:
 
     async def start(self, member: Member) -> None:
         """Returns once a new process answers."""
-        with trio.move_on_after(READY_TIMEOUT_S):
-            while await run_id_of(self._fleet, member) in ("", self._run_before):
-                await trio.sleep(local.READY_EVERY_S)
-            return
+        async for _ in Polling(READY_TIMEOUT_S):
+            if await run_id_of(self._fleet, member) not in ("", self._run_before):
+                return
         raise CtlError(
             f"after the command no new process answers at {member.name}", "The command must restart $NODE."
         )

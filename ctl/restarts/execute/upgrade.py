@@ -535,7 +535,7 @@ class _NodeUpgrade:
         return (await gather_only(self._context.fleet, addresses, "server")).views
 
     def _unwell(self, snapshot: ClusterSnapshot) -> str:
-        """As `unwell`. Raises OtherNodeExitedError if this node works and another local one has exited:
+        """Like `unwell`, but raises OtherNodeExitedError if this node works and another local one has exited:
         waiting would not bring that back.
         """
         cluster, own = self._context.local, snapshot.member(self._step.node)

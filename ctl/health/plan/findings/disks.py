@@ -17,7 +17,7 @@ def cannot_append(info: Mapping[str, str]) -> bool:
 
 
 def failed_appends(inspection: Inspection) -> Iterator[Finding]:
-    """One finding per error. Redis and Valkey have its text only in their logs."""
+    """Reports failed writes to an AOF, by error. Redis and Valkey have its text only in their logs."""
     by_error: dict[str, list[Member]] = {}
     for member in inspection.snapshot.members:
         if member.view and cannot_append(member.view.info):

@@ -48,7 +48,7 @@ def is_shareable(directive: str) -> bool:
 
 
 def config_drift(inspection: Inspection) -> Iterator[Finding]:
-    """One finding per directive. Nodes that lack it are left out."""
+    """Reports each directive on which the nodes differ. Nodes that lack it are left out."""
     for group in _kinds(inspection):
         configs = {member: config for member in group if (config := inspection.facts_of(member).config)}
         first = next(iter(configs.values()), {})

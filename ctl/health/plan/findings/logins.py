@@ -17,7 +17,7 @@ SET_MASTERAUTH = "ctl cluster set-config --stdin masterauth"
 
 
 def refused_logins(inspection: Inspection) -> Iterator[Finding]:
-    """One finding for each reason."""
+    """Reports nodes that could not log in to their shard, with one finding for each reason."""
     snapshot = inspection.snapshot
     refused: dict[tuple[str, str], list[tuple[Member, Member]]] = {}
     for primary in snapshot.primaries:

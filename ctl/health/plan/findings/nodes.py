@@ -221,7 +221,7 @@ def old_addresses(inspection: Inspection) -> Iterator[Finding]:
 
 
 def bus_links(inspection: Inspection) -> Iterator[Finding]:
-    """Only among nodes that answer ctl; the others get a separate finding."""
+    """Reports broken bus links between nodes that answer ctl. The others get a separate finding."""
     snapshot, silences = inspection.snapshot, list[Silence]()
     views = {view.myself.node_id: view for view in snapshot.views if not view.copy_of}
     for view in [*views.values()]:

@@ -133,7 +133,7 @@ def unconfirmed_writes(inspection: Inspection) -> Iterator[Finding]:
 
 
 def _if_refusing(inspection: Inspection, primary: Member) -> str:
-    """set-config is no remedy here: it needs every node."""
+    """The remedy for a primary that refuses writes. It is not set-config, which needs every node."""
     shard = (primary, *inspection.snapshot.replicas_of(primary.node_id))
     if full := [member for member in shard if member.view and cannot_append(member.view.info)]:
         return f"Free disk space on {names(full)}, where the append-only file cannot be written."

@@ -244,7 +244,7 @@ def migrations(inspection: Inspection) -> Iterator[Finding]:
 def _if_interrupted(
     snapshot: ClusterSnapshot, state: str, source: Member | None, target: Member | None
 ) -> str:
-    """Only a live source can cancel a migration, and only until it has granted the slots."""
+    """The remedy for a stuck migration. Only a live source can cancel it, before it grants the slots."""
     if source is not None and source.healthy and state != GRANTED:
         return f"ctl cluster call --node {source.name} CLUSTER CANCELSLOTMIGRATIONS"
     down = [end for end in (source, target) if end is not None and not end.healthy]

@@ -27,7 +27,7 @@ def suggest_start(
 
 
 def _for_local_cluster(finding: Finding, snapshot: ClusterSnapshot) -> Finding:
-    """Here ctl starts new nodes itself, and takes its seeds from the cluster's record."""
+    """Adapts a finding to a local cluster, whose nodes ctl starts itself and lists in a record."""
     if finding.code in ("failed", "voter-down", "few-primaries", "no-record", "no-replica"):
         return replace(finding, action=finding.action.replace(ADD_NODE, "ctl cluster add-node"))
     if finding.code == "not-a-member":

@@ -85,7 +85,7 @@ def few_primaries(inspection: Inspection) -> Iterator[Finding]:
 
 
 def few_voters(inspection: Inspection) -> Iterator[Finding]:
-    """ctl never names so few, but CLUSTER VOTERS does."""
+    """Reports too few named voters, which only CLUSTER VOTERS allows."""
     if 0 < (number := len(inspection.snapshot.named_voters)) < VOTERS_MIN:
         yield Finding(
             "warning",
