@@ -7,9 +7,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-import trio
-
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import reply_text
 from ctl.core.execute.read.settings import readable_settings
 from ctl.core.execute.runner import run
@@ -20,7 +19,6 @@ from ctl.membership.plan.steps import plan_announcement
 from ctl.snapshot import Member, NodeView, parse_info
 from node.resp.client import LinkError, ReplyError
 
-LOOK_EVERY_S = 0.05
 PATIENCE_S = 10.0
 
 
@@ -54,14 +52,12 @@ async def connects_over_tls(fleet: Fleet, node: Member, other: Member) -> bool |
         info = parse_info(reply_text(await fleet.call(receiver, "CLUSTER", "INFO")))
         return info.get("cluster_stats_messages_meet_received")
 
-    deadline_s = trio.current_time() + PATIENCE_S
     with suppress(LinkError, ReplyError):
         before = await received()
-        while trio.current_time() < deadline_s:
+        async for _ in Polling(PATIENCE_S, every_s=0.05):
             if " handshake " not in reply_text(await fleet.call(sender, "CLUSTER", "NODES")):
                 if await received() != before:
                     return True
                 await fleet.call(sender, *meet_command(other.view))
-            await trio.sleep(LOOK_EVERY_S)
         return await received() != before
     return None

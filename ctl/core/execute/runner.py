@@ -9,6 +9,7 @@ from functools import partial
 import trio
 
 from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import gather_only, pause_after, refused
 from ctl.core.plan.bus_contact import BusWatch
 from ctl.core.plan.steps import (
@@ -27,7 +28,6 @@ from ctl.errors import CtlError, SilentBusError, UnreachableError
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, NodeView
 from node.resp.client import LinkError, ReplyError
 
-RETRY_EVERY_S = 0.02
 SAMPLE_NODES = 4
 SAMPLE_EVERY_S = 0.2
 SAMPLE_PATIENCE_S = 1.0
@@ -124,7 +124,7 @@ class _RunningStage:
 
     async def _send(self, step: Send) -> None:
         try:
-            while True:
+            async for _ in Polling():
                 try:
                     await self._fleet.call(step.node, *step.command)
                     return
@@ -133,7 +133,6 @@ class _RunningStage:
                     if not error.text.startswith(("LOADING", step.retry_on or "LOADING")):
                         raise refused(step.node, " ".join(map(str, step.command)), error) from error
                     self._waiting(f"{step.node} says {error.text}")
-                await trio.sleep(RETRY_EVERY_S)
         except LinkError as error:
             raise UnreachableError(str(error)) from error
 

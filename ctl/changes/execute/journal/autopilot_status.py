@@ -18,8 +18,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Generic, TypeVar
 
-import trio
-
 from ctl.changes.execute.journal.lock import LockOwner
 from ctl.changes.plan.autopilot_status import (
     AutopilotStatus,
@@ -34,6 +32,7 @@ from ctl.changes.plan.autopilot_status import (
     parse_report,
 )
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.announcements import Announcer, announcements_at, announcing
 from ctl.core.execute.read.users import save
 from ctl.errors import CtlError, UnreachableError
@@ -47,7 +46,6 @@ from node.resp.client import LinkError, ReplyError
 REPORTS = "shoal-ctl:autopilot"
 HOLDS = "shoal-ctl:hold"
 REPORT_NODES = 3
-LOOK_EVERY_S = 0.2
 PERMISSIONS = "The user needs the commands ACL, CLIENT, PUBSUB and SUBSCRIBE, and the channels shoal-ctl:*."
 
 Result = TypeVar("Result")
@@ -120,9 +118,10 @@ async def holding_autopilot(
         async with Fleet(credentials) as fleet:
             if problem and await _reports(fleet, nodes):
                 raise CtlError(f"cannot hold off the autopilot: {problem}", PERMISSIONS)
-            while acting := [each for each in await _reports(fleet, nodes) if each.state == "acting"]:
+            async for _ in Polling():
+                if not (acting := [each for each in await _reports(fleet, nodes) if each.state == "acting"]):
+                    break
                 on_wait(f"the autopilot is making a change: {acting[0].reason}")
-                await trio.sleep(LOOK_EVERY_S)
         yield
 
 

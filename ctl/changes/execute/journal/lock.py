@@ -48,6 +48,7 @@ from urllib.parse import quote, unquote_to_bytes
 import trio
 
 from ctl.core.execute.connect.fleet import PASSING_ERRORS, Credentials, Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.redirects import REDIRECTS_MAX, RetryPolicy, route, send
 from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, UnreachableError
@@ -60,7 +61,7 @@ LEASE_S = 6.0
 CREATION_LEASE_S = 30.0
 LEASE_NODES = 50
 """With more nodes the lease grows in proportion, because ctl renews nothing while it reads their replies."""
-LOOK_EVERY_S = 0.1
+RETRY_S = 0.1
 MARK = "shoal-ctl-lock"
 WRITE_REFUSALS = ("NOREPLICAS", "UNCONFIRMED", "OOM", "MISCONF")
 CLAIM_LANE = 1  # a write that times out closes its own connection
@@ -164,7 +165,7 @@ class Lock:
         """Renews the lease until the task is cancelled. Retries after a broken link."""
         is_renewed = True
         while True:
-            await trio.sleep(self._lease_s / 3 if is_renewed else LOOK_EVERY_S)
+            await trio.sleep(self._lease_s / 3 if is_renewed else RETRY_S)
             is_renewed = await self._prolong() or self.lost
 
     async def regain(self) -> None:
@@ -172,18 +173,19 @@ class Lock:
         own node. Raises LockLostError if another ctl has taken the lock.
         """
         with trio.move_on_after(self._lease_s):
-            while not await self._take_again():
-                await trio.sleep(LOOK_EVERY_S)
+            async for _ in Polling(every_s=RETRY_S):
+                if await self._take_again():
+                    break
         self.check()
 
     async def retake(self, on_wait: Callable[[str], None]) -> None:
         """Takes the lock again, waiting as long as needed for a failover or for another ctl to finish."""
-        while True:
+        async for _ in Polling(every_s=RETRY_S):
             try:
-                return await self.regain()
+                await self.regain()
+                return
             except LockLostError as error:
                 on_wait(error.text)
-                await trio.sleep(LOOK_EVERY_S)
 
     async def lend(self) -> None:
         """Releases the lock until `retake`, so that other changes can run."""
@@ -499,7 +501,7 @@ async def _acquire(
     attempt: Callable[[Lock], Awaitable[Lease | None]],
 ) -> Lock:
     outage_end = trio.current_time() + outage_s
-    deadline = trio.current_time() + lease_s + 2 * LOOK_EVERY_S
+    deadline = trio.current_time() + lease_s + 2 * RETRY_S
     left_ms = -1
     while True:
         lock = Lock(key, owner, lease_s)
@@ -515,7 +517,7 @@ async def _acquire(
             if error.code not in PASSING_ERRORS or (is_last and trio.current_time() > outage_end):
                 raise refused(key.address, "to store ctl's lock", error) from error
             on_wait(f"the cluster refuses writes: {error.text}")
-            await trio.sleep(LOOK_EVERY_S)
+            await trio.sleep(RETRY_S)
             continue
         if rival is None:
             return lock
@@ -525,4 +527,4 @@ async def _acquire(
             raise _held_by(holder)
         on_wait(f"the lock of {holder.who} is not being renewed and expires in {ms / 1000:.0f} s")
         left_ms = ms
-        await trio.sleep(LOOK_EVERY_S * random.uniform(0.5, 1))  # two claims at once have both been withdrawn
+        await trio.sleep(RETRY_S * random.uniform(0.5, 1))  # two claims at once have both been withdrawn

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 import trio
 
 from ctl.core.execute.connect.fleet import Fleet, concurrently, primary_exception
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, UnreachableError
 from ctl.snapshot import Address, parse_info
@@ -40,7 +41,6 @@ from node.resp.snapshot import SnapshotFrame
 PIECE_BYTES = 256 * 1024
 ACK_EVERY_S = 1.0
 FIRST_ACK_S = 0.01
-ASK_AGAIN_S = 0.5
 SILENCE_MIN_S = 30.0
 """An idle primary pings its replicas only every ten seconds."""
 CAPABILITIES = ("capa", "eof", "capa", "psync2", "capa", "observer")
@@ -142,6 +142,7 @@ async def open_link(
 
     Raises LinkError, ReplyError for a wrong password, SyncRefusedError.
     """
+    polling = Polling(every_s=0.5)  # each attempt may start a snapshot
     while True:
         async with AsyncExitStack() as stack:
             client = await stack.enter_async_context(await fleet.connect(node))
@@ -155,7 +156,7 @@ async def open_link(
             if stream != info.get("master_replid") or offset >= int(info.get("master_repl_offset", 0)):
                 stack.pop_all()
                 return ReplicationLink(fleet, client, node, ReplicationPosition(stream, offset), timeout_s)
-        await trio.sleep(ASK_AGAIN_S)
+        await polling.pause()
 
 
 async def _replication_info(client: Client) -> dict[str, str]:

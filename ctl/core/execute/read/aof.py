@@ -14,6 +14,7 @@ from pathlib import Path
 import trio
 
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import refused, reply_text
 from ctl.errors import CtlError, UnreachableError
 from ctl.health.plan.findings.disks import cannot_append
@@ -42,7 +43,7 @@ async def await_aof(
     `aof` is the folder that a local node would start from.
     """
     busy_s = trio.current_time()
-    while True:
+    async for _ in Polling():
         info = await _persistence(fleet, node)
         is_scheduled = info.get("aof_rewrite_scheduled") == "1"
         is_running = info.get("aof_rewrite_in_progress") == "1"
@@ -59,7 +60,6 @@ async def await_aof(
         elif has_failed or trio.current_time() - busy_s > BEGINS_WITHIN_S:
             raise NoAofError(f"{node} cannot write its AOF", "Its log says why.")
         say(f"{node} is writing its AOF")
-        await trio.sleep(POLL_EVERY_S)
 
 
 def lacks_aof(info: Mapping[str, str]) -> bool:
