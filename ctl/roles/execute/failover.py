@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 import trio
 
 from ctl.core.execute.connect.fleet import DEFAULT_TIMEOUT_S, Fleet, primary_exception
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.redirects import parse_redirect
 from ctl.core.execute.read.gather import gather_only, pause_after, refused
 from ctl.core.execute.read.settings import node_timeout
@@ -43,7 +44,7 @@ OTHER_SHARDS_S = 8.0
 """After a forced failover, how long other shards that are down get to elect a primary."""
 # A node replies OK to CLUSTER FAILOVER, and silently gives up after five seconds.
 ASK_AGAIN_S = 6.0
-LOOK_EVERY_S = 0.02
+LOOK_EVERY_S = 0.02  # the resolution of the reported times
 # A replica replies this if its primary has failed, but also if it briefly has no bus link to it.
 NO_LINK = "Master is down or failed"
 IS_PRIMARY = "You should send CLUSTER FAILOVER to a"
@@ -123,8 +124,7 @@ class WriteProbe:
 
     async def wrote_since(self, time: float) -> None:
         """Returns when a write has succeeded after `time`."""
-        while not (self.successes and self.since > time):
-            await trio.sleep(PROBE_EVERY_S)
+        await Polling(every_s=PROBE_EVERY_S).until(lambda: self.successes and self.since > time)
 
     async def _write(self, key: bytes) -> bool:
         try:
@@ -315,7 +315,7 @@ async def _command(failover: Failover, fleet: Fleet, replica: Address) -> None:
     """Sends CLUSTER FAILOVER. Retries while the replica refuses because its bus link is reconnecting. A
     refusal does not count if the replica has become a primary meanwhile.
     """
-    deadline = trio.current_time() + INTRODUCE_S
+    polling = Polling(INTRODUCE_S)
     while True:
         try:
             await _send(fleet, replica, *failover.command)
@@ -323,14 +323,13 @@ async def _command(failover: Failover, fleet: Fleet, replica: Address) -> None:
         except CtlError as error:
             if IS_PRIMARY in error.text:
                 return
-            if NO_LINK not in error.text or trio.current_time() > deadline:
+            if NO_LINK not in error.text or not await polling.pause():
                 raise
-        await trio.sleep(LOOK_EVERY_S)
 
 
 async def _send(fleet: Fleet, node: Address, *args: str) -> None:
     """Sends a command, and retries while the node is loading."""
-    while True:
+    async for _ in Polling():
         try:
             await fleet.call(node, *args)
             return
@@ -339,14 +338,13 @@ async def _send(fleet: Fleet, node: Address, *args: str) -> None:
                 raise refused(node, " ".join(args), error) from error
         except LinkError as error:
             raise UnreachableError(str(error)) from error
-        await trio.sleep(LOOK_EVERY_S)
 
 
 async def _becomes_primary(fleet: Fleet, address: Address, *, was_linked: bool) -> bool:
     """Waits until the node is a primary. False if it is a replica that has lost its link since the command:
     it took over, and the other nodes made it a replica again within milliseconds.
     """
-    while True:
+    async for _ in Polling(every_s=LOOK_EVERY_S):
         try:
             reply = await fleet.call(address, "ROLE")
         except LinkError as error:
@@ -354,5 +352,5 @@ async def _becomes_primary(fleet: Fleet, address: Address, *, was_linked: bool) 
         if isinstance(reply, list) and reply[0] == b"master":
             return True
         if was_linked and isinstance(reply, list) and reply[3] != b"connected":
-            return False
-        await trio.sleep(LOOK_EVERY_S)
+            break
+    return False

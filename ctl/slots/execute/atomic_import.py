@@ -11,11 +11,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-import trio
-
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.slots.execute.atomic_move import (
-    LOOK_EVERY_S,
     AtomicMover,
     JobRefusedError,
     JobUnlistedError,
@@ -69,10 +67,11 @@ class ImportMover(AtomicMover):
 
     async def finish(self, target: Address, slots: SlotSet, *, cancel: bool) -> None:
         """Returns once `target` is no longer importing any of `slots`."""
-        while running := await self._running(target, slots):
+        async for _ in Polling():
+            if not (running := await self._running(target, slots)):
+                return
             for job in running if cancel else ():
                 await self._cancel(target, job)
-            await trio.sleep(LOOK_EVERY_S)
 
     async def _running(self, target: Address, slots: SlotSet) -> list[MigrationJob]:
         """The imports of `slots` that have not ended. Failed ones are cancelled, or they might be retried for
@@ -94,21 +93,20 @@ class ImportMover(AtomicMover):
 
     async def _begin(self, route: MoveRoute, slots: SlotSet) -> str:
         bounds: Sequence[int] = [number for pair in slots.ranges() for number in pair]
-        while True:
+        async for _ in Polling():
             self._check_lock()
             try:
                 name = await self._fleet.call(route.target, "CLUSTER", "MIGRATION", "IMPORT", *bounds)
+                break
             except ReplyError as error:
                 if BUSY not in str(error):
                     raise JobRefusedError(route.target, "CLUSTER MIGRATION IMPORT", error) from error
-                await trio.sleep(LOOK_EVERY_S)
-                continue
-            assert isinstance(name, bytes), name
-            return name.decode()
+        assert isinstance(name, bytes), name
+        return name.decode()
 
     async def _ended(self, route: MoveRoute, name: str) -> MigrationJob:
         given_up: MigrationJob | None = None  # cancelling a task replaces its message
-        while True:
+        async for _ in Polling():
             matches = await tasks(self._fleet, route.target, "ID", name)
             if not matches:
                 raise JobUnlistedError(route.target)
@@ -116,13 +114,13 @@ class ImportMover(AtomicMover):
             if job.state == "completed":
                 return job._replace(state="success")
             if job.state == "canceled":
-                return given_up or job
+                break
             if job.state == "failed" and BUSY not in job.message and given_up is None:
                 job = await self._explained(route, job)
                 if job.retries >= RETRIES_MAX or job.would_fail_again:
                     given_up = job
                     await self._cancel(route.target, job)
-            await trio.sleep(LOOK_EVERY_S)
+        return given_up or job
 
     async def _explained(self, route: MoveRoute, job: MigrationJob) -> MigrationJob:
         with suppress(LinkError, ReplyError):

@@ -18,6 +18,7 @@ from typing import NamedTuple
 import trio
 
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.databases import require_databases
 from ctl.core.execute.read.gather import ask, refused
 from ctl.core.execute.read.memory import memory_remedy
@@ -30,7 +31,7 @@ from gossip.slots import SlotSet
 from node.resp.client import LinkError, Reply, ReplyError
 
 MIGRATESLOTS = "cluster|migrateslots"
-LOOK_EVERY_S = 0.02
+HANDOVER_S = 0.02
 TRIES_MAX = 3
 ENDED = ("success", "failed", "cancelled", "canceled")
 _REMEDIES = {
@@ -110,16 +111,15 @@ async def exports(fleet: Fleet, source: Address) -> list[MigrationJob]:
 
 async def _listed(fleet: Fleet, node: Address) -> list[dict[str, str]]:
     """Waits for a source that has given away its last slot, and is loading the target's data."""
-    while True:
+    async for _ in Polling():
         try:
             reply = await fleet.call(node, "CLUSTER", "GETSLOTMIGRATIONS")
+            break
         except ReplyError as error:
             if error.code != "LOADING":
                 raise
-            await trio.sleep(LOOK_EVERY_S)
-        else:
-            assert isinstance(reply, list), reply
-            return [fields_of(entry) for entry in reply]
+    assert isinstance(reply, list), reply
+    return [fields_of(entry) for entry in reply]
 
 
 def with_cause(job: MigrationJob, other_end: Address, message: str) -> MigrationJob:
@@ -188,7 +188,7 @@ class AtomicMover:
                     raise
                 if job.state == "success":
                     self._on_moved(MovedKeys(pause_ms=job.pause_ms))
-                    await trio.sleep(LOOK_EVERY_S)
+                    await trio.sleep(HANDOVER_S)
                     continue
                 failures += 1
                 if failures == TRIES_MAX or job.would_fail_again:
@@ -224,8 +224,9 @@ class AtomicMover:
         if cancel and running and not any(job.slots - slots for job in running):
             self._check_lock()
             await self._fleet.call(source, "CLUSTER", "CANCELSLOTMIGRATIONS")
-        while any(not job.ended and job.slots & slots for job in await exports(self._fleet, source)):
-            await trio.sleep(LOOK_EVERY_S)
+        async for _ in Polling():
+            if not any(not job.ended and job.slots & slots for job in await exports(self._fleet, source)):
+                return
 
     async def _run(self, route: MoveRoute, slots: SlotSet) -> MigrationJob:
         """Waits for one job for `slots` to end: one that is already running, or else a new one."""
@@ -258,23 +259,21 @@ class AtomicMover:
         return await self._ended(route, started[0].name)
 
     async def _ended(self, route: MoveRoute, name: str) -> MigrationJob:
-        while True:
+        async for _ in Polling():
             jobs = {job.name: job for job in await exports(self._fleet, route.source)}
             if name not in jobs:
                 raise JobUnlistedError(route.source)
-            if jobs[name].ended:
-                return (
-                    await self._explained(route, jobs[name]) if jobs[name].state == "failed" else jobs[name]
-                )
-            await trio.sleep(LOOK_EVERY_S)
+            if (job := jobs[name]).ended:
+                break
+        return await self._explained(route, job) if job.state == "failed" else job
 
     async def _explained(self, route: MoveRoute, job: MigrationJob) -> MigrationJob:
         """The failed job, with the target's account if it answers. Waits until it has deleted the keys."""
         with suppress(LinkError, ReplyError):
-            while fields := {each["name"]: each for each in await _listed(self._fleet, route.target)}.get(
-                job.name
-            ):
+            async for _ in Polling():
+                listed = {each["name"]: each for each in await _listed(self._fleet, route.target)}
+                if not (fields := listed.get(job.name)):
+                    break
                 if fields["state"] != "cleaning-up":
                     return with_cause(job, route.target, fields.get("message", ""))
-                await trio.sleep(LOOK_EVERY_S)
         return job

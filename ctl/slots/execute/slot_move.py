@@ -36,6 +36,7 @@ from ctl.changes.execute.journal import lock
 from ctl.changes.execute.journal.leftovers import Leftovers, SlotKey
 from ctl.core.execute.connect.fleet import PASSING_ERRORS, Command, Credentials, Fleet, concurrently
 from ctl.core.execute.connect.identity import IdentityError
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.keys.eviction_watch import EvictionWatch
 from ctl.core.execute.read.databases import filled_databases, require_database, require_databases
 from ctl.core.execute.read.gather import ask, gather_only, pause_after, refused
@@ -62,7 +63,6 @@ FRUITLESS_MAX = 8
 RETRY_PAUSE_S = 0.05
 AGREE_EVERY_S = 0.02
 AGREE_TIMEOUT_S = 30.0
-HEARD_EVERY_S = 0.005
 HEARD_TIMEOUT_S = 1.0
 # A primary that gives away its last slot becomes a replica of the new owner, and learns the rest from it.
 NO_PRIMARY = ("SETSLOT only with masters", "LOADING ")
@@ -266,13 +266,12 @@ class KeyMover:
         resolved in favour of the source's older claim, and then neither node would think it owns the slots.
         """
         with trio.move_on_after(AGREE_TIMEOUT_S):
-            while True:
+            async for _ in Polling():
                 source = await ask(self._fleet, route.source, "server")
                 target = await ask(self._fleet, route.target, "server")
                 epochs = (line.config_epoch for line in target.lines if line.node_id == route.source_id)
                 if source.myself.config_epoch in epochs:
                     return source, target
-                await trio.sleep(AGREE_EVERY_S)
         raise CtlError(
             f"{route.target} has not yet seen epoch {source.myself.config_epoch} of {route.source}",
             "`ctl cluster check` says what the nodes disagree on.",
@@ -513,8 +512,9 @@ class KeyMover:
         """
         with trio.move_on_after(HEARD_TIMEOUT_S):
             try:
-                while slots - (await ask(self._fleet, node, "server")).slots_of(target_id):
-                    await trio.sleep(HEARD_EVERY_S)
+                async for _ in Polling(every_s=0.005):  # clients are redirected meanwhile
+                    if not slots - (await ask(self._fleet, node, "server")).slots_of(target_id):
+                        break
             except ReplyError as error:
                 if error.code != "LOADING":  # an emptied primary is copying the target
                     raise
