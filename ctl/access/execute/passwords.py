@@ -35,6 +35,7 @@ from ctl.access.plan.passwords import (
 from ctl.changes.execute.journal.context import ChangeContext
 from ctl.changes.execute.journal.deployment import Deployment
 from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import refused
 from ctl.core.execute.read.sharing import can_share, publish
 from ctl.core.plan.steps import Waiting
@@ -44,7 +45,7 @@ from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
-LOOK_EVERY_S = 1.0
+ROUND_EVERY_S = 1.0
 PATIENCE_S = 1.0
 CLIENTS_ASKED = 100
 ENTRIES_ASKED = 128
@@ -279,20 +280,19 @@ class PasswordRotator:
     async def _until_unused(self, leaving: frozenset[str], wanted: frozenset[str]) -> None:
         """Waits until no client uses `leaving`, with the lock released. Raises CtlError on a timeout."""
         async with self._context.lent():
-            while True:
+            async for _ in Polling(every_s=ROUND_EVERY_S):
                 found = await self._round(wanted)
                 left = [*found.missing, *await self._users_of(found, leaving)]
                 if not left:
                     return
-                await self._wait(left)
+                self._report_missing(left)
 
-    async def _wait(self, left: Sequence[str]) -> None:
-        """Reports what is missing and sleeps. Raises CtlError once the step's time limit is reached."""
+    def _report_missing(self, left: Sequence[str]) -> None:
+        """Reports what the step waits for. Raises CtlError once the step's time limit is reached."""
         limit_s = self._step.wait_s
         if limit_s is not None and trio.current_time() - self._started >= limit_s:
             raise CtlError("; ".join(left), "The old and the new password both work.")
         self._context.report(Waiting("\n".join(left), may_last=True))
-        await trio.sleep(LOOK_EVERY_S)
 
     async def _users_of(self, found: RoundResult, passwords: frozenset[str]) -> list[str]:
         """Phrases that name the clients logged in with one of `passwords`, now or a moment ago."""
@@ -349,7 +349,7 @@ class PasswordRotator:
         await self._context.hold()
         found = await self._round(safe)
         suspects = await self._refused(found, trio.current_time() - self._step.quiet_s)
-        started = trio.current_time()
+        started, polling = trio.current_time(), Polling(every_s=ROUND_EVERY_S)
         while True:
             self._unconfirmed.clear()
             for view in found.snapshot.views:
@@ -360,7 +360,8 @@ class PasswordRotator:
             left = [*found.missing, *(f"{node} does not answer" for node in self._unconfirmed)]
             if not left:
                 break
-            await self._wait(left)
+            self._report_missing(left)
+            await polling.pause()
             found = await self._round(safe)
         await self._share()
         if any(holding.logins is None for _, holding in found.nodes):
@@ -393,9 +394,8 @@ class PasswordRotator:
         complete, and the last check comes after the period's end, however slow the nodes are.
         """
         self._context.report(Waiting(f"watching {self._step.quiet_s:g} s for refused logins"))
-        deadline = trio.current_time() + self._step.quiet_s
-        while True:
-            is_last = trio.current_time() >= deadline
+
+        async def check() -> None:
             if clients := await self._refused(found, started) - suspects:
                 await self._round(self._old | self._new)
                 await self._share()
@@ -404,9 +404,10 @@ class PasswordRotator:
                     f"the old password was restored, because these clients were refused without it: {names}",
                     f"Give the client the new password, then `{self._context.deployment.program} resume`.",
                 )
-            if is_last:
-                return
-            await trio.sleep_until(min(trio.current_time() + LOOK_EVERY_S, deadline))
+
+        async for _ in Polling(self._step.quiet_s, every_s=ROUND_EVERY_S):
+            await check()
+        await check()
 
     async def _refused(self, found: RoundResult, since: float) -> set[ClientIdentity]:
         """The clients whose password was refused after `since` on trio's clock, according to ACL LOG."""

@@ -22,6 +22,7 @@ from ctl.changes.execute.steps import do
 from ctl.changes.plan.change import Change, Leave, Move, SetVoters, Step, check_current
 from ctl.changes.plan.step_titles import step_title
 from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.full_disks import changes_topology, require_surviving_copies
 from ctl.core.execute.read.gather import gather
 from ctl.core.execute.read.hidden_keys import count_hidden
@@ -65,21 +66,17 @@ PASSING = (
     "state-fail",
     "undecided-handover",
 )
-LOOK_EVERY_S = 0.2
+INSPECT_EVERY_S = 0.2
 # After a repair, the change needs a moment to reach all nodes, and the cluster to accept commands again.
 AFTERWARDS_S = 5.0
 
 
 async def stable_inspection(fleet: Fleet, seeds: tuple[Address, ...], *, patience_s: float) -> Inspection:
     """Inspects the cluster, and repeats for up to `patience_s` while a finding may be transient."""
-    with trio.move_on_after(patience_s) as patience:
-        while True:
-            with trio.CancelScope(shield=True):
-                looked = await inspect(fleet, seeds)
-            if not any(finding.code in PASSING for finding in check(looked)):
-                return looked
-            await trio.sleep(LOOK_EVERY_S)
-    assert patience.cancelled_caught
+    async for _ in Polling(patience_s, every_s=INSPECT_EVERY_S):
+        looked = await inspect(fleet, seeds)
+        if not any(finding.code in PASSING for finding in check(looked)):
+            break
     return looked
 
 
@@ -89,15 +86,15 @@ async def diagnose_afterwards(
     """What is still wrong after the repairs. Nodes that have found each other again may need elections before
     they serve, so that gets the time of a step. Raises CtlError.
     """
-    wishes, deadline_s = replace(wishes, forget=(), has_run=True), trio.current_time() + where.timeout_s
-    while True:
+    wishes = replace(wishes, forget=(), has_run=True)
+    async for _ in Polling(where.timeout_s, every_s=INSPECT_EVERY_S):
         looked = await stable_inspection(fleet, where.seeds, patience_s=max(patience_s, AFTERWARDS_S))
         after = await diagnose(fleet, looked, wishes)
         codes = {left.code for left in after.left}
         is_recovering = codes and codes <= {DOWN, "failed"} and not lost_majority(looked.snapshot)
-        if not is_recovering or trio.current_time() > deadline_s:
-            return looked, after
-        await trio.sleep(LOOK_EVERY_S)
+        if not is_recovering:
+            break
+    return looked, after
 
 
 async def diagnose(fleet: Fleet, looked: Inspection, wishes: FixOptions) -> Diagnosis:
