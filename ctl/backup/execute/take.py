@@ -48,6 +48,7 @@ from ctl.backup.plan.backup import (
 )
 from ctl.core.execute.connect.call import read_info
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.steady_time import clock_step_ms
 from ctl.core.execute.keys.rdb import KEY_TIME_MAX_MS, READ_BYTES, Cutter, Library
 from ctl.core.execute.keys.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
@@ -337,8 +338,9 @@ async def _wait_for_replicas(
     async def wait(replica: Address, primary: Address) -> None:
         goals[replica] = await _offset_of(fleet, primary)
         with trio.move_on_after(patience_s):
-            while await _offset_of(fleet, replica) < goals[replica]:
-                await trio.sleep(0.002)
+            async for _ in Polling(every_s=0.002):  # transactions are waiting
+                if await _offset_of(fleet, replica) >= goals[replica]:
+                    return
 
     await concurrently(
         partial(wait, each.address, each.primary.address)

@@ -35,6 +35,7 @@ from ctl.backup.plan.archive.records import Checkpoint
 from ctl.backup.plan.backup import REPLAY_SETTINGS, Manifest, choose_sources
 from ctl.backup.plan.series import SavedBackup
 from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors, login_state
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import gather, pause_after, require_joined
 from ctl.core.execute.read.settings import current_settings
 from ctl.errors import CtlError, UsageError
@@ -202,9 +203,9 @@ class Archiver:
                 self._followers.popitem()[1].scope.cancel()
 
     async def _next_login(self) -> Fleet:
-        login = login_state(self._ask.credentials)
+        login, polling = login_state(self._ask.credentials), Polling(every_s=1)
         while True:
-            await trio.sleep(1)
+            await polling.pause()
             with suppress(CtlError):  # the record or a certificate is being replaced
                 self._ask = self._job.locate()
                 self._topology.seeds = self._ask.seeds
@@ -250,8 +251,9 @@ class Archiver:
         with trio.move_on_after(STOP_S):
             offset_ms = self._topology.clock_offset_ms or 0
             final = await self._take_round() or self._propose(self._clock.release(offset_ms))
+            polling = Polling()
             while final and timeline.last and timeline.last.time_ms < final.time_ms:
-                await trio.sleep(ROUND_S / 10)
+                await polling.pause()
                 await self._recorder.log_checkpoints(skip_idle=False)
 
     # Backups
@@ -280,9 +282,7 @@ class Archiver:
     async def _wait_until_due(self) -> None:
         with trio.move_on_after(due_in_s(self._job.schedule.folder, self._job.every_s)):
             while not await self._needs_early_backup(must_be_stored=bool(self._job.schedule.store.store)):
-                with trio.move_on_after(60):
-                    while not self._is_log_damaged():
-                        await trio.sleep(1)
+                await Polling(60, every_s=1).until(self._is_log_damaged)
 
     def _is_log_damaged(self) -> bool:
         """Whether --verify or an upload has found a loss that only a new starting point can get past."""

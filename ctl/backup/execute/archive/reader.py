@@ -35,6 +35,7 @@ from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, Startin
 from ctl.backup.plan.archive.records import Checkpoint, Record
 from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, ShardFile
+from ctl.core.execute.connect.polling import Polling
 from ctl.errors import CtlError, UsageError
 
 CATCH_UP_S = 3.0
@@ -79,13 +80,12 @@ async def open_archive(
 
 
 async def _open_caught_up(folder: Path, copies: _Copies, now_ms: int) -> Archive:
-    deadline = trio.current_time() + CATCH_UP_S
-    while True:
+    async for _ in Polling(CATCH_UP_S, every_s=0.1):
         archive = await trio.to_thread.run_sync(_open_local, folder, copies)
         lag_ms = now_ms - archive.index.periods[-1].last_ms if archive.index.periods else 0
-        if not 0 < lag_ms < 1000 * CATCH_UP_S or trio.current_time() > deadline:
-            return archive
-        await trio.sleep(0.1)
+        if not 0 < lag_ms < 1000 * CATCH_UP_S:
+            break
+    return archive
 
 
 def _open_local(folder: Path, copies: _Copies) -> Archive:

@@ -35,6 +35,7 @@ from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Record, Resync
 from ctl.backup.plan.archive.segment import SegmentCodec, segment_name
 from ctl.backup.plan.series import name_at
+from ctl.core.execute.connect.polling import Polling
 from ctl.errors import CtlError
 from node.base.files import sync_directory
 
@@ -288,10 +289,10 @@ class ArchiveWriter:
             if reported_at is not None:
                 self._report("The store works again.")
             reported_at = None
-            with trio.move_on_at(due):
-                # The first checkpoint after a long gap must not wait, or the gap would count as lag.
-                while self._flushed_ms - included_ms <= 1000 * every_s:
-                    await trio.sleep(1)
+            # The first checkpoint after a long gap must not wait, or the gap would count as lag.
+            async for _ in Polling(due - trio.current_time(), every_s=1):
+                if self._flushed_ms - included_ms > 1000 * every_s:
+                    break
 
     async def close(self) -> None:
         """Seals the log, so that any truncation shows, and gives the store a little time to catch up."""

@@ -32,6 +32,7 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, TransferProgress
 from ctl.backup.plan.restore import backup_source
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently, primary_exception
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.keys.rdb import Cutter, Entry, entries_in
 from ctl.errors import CtlError, StoppedByUserError, UnreachableError
 from ctl.local.execute import cluster as local
@@ -258,9 +259,9 @@ def _clustered(databases: int) -> list[Directive]:
 async def serve_all_slots(fleet: Fleet, node: Address) -> None:
     await fleet.call(node, "CLUSTER", "ADDSLOTSRANGE", 0, SLOT_COUNT - 1)
     with trio.move_on_after(START_TIMEOUT_S):
-        while b"cluster_state:ok" not in _bytes(await fleet.call(node, "CLUSTER", "INFO")):
-            await trio.sleep(local.READY_EVERY_S)
-        return
+        async for _ in Polling():
+            if b"cluster_state:ok" in _bytes(await fleet.call(node, "CLUSTER", "INFO")):
+                return
     raise CtlError(f"the temporary node is not ready {START_TIMEOUT_S:g} s after its start")
 
 
@@ -294,13 +295,11 @@ async def _compare(path: Path, shard: ShardFile, pair: TrialNodes, meter: Transf
 
 
 async def _compare_batch(fleet: Fleet, pair: TrialNodes, entries: Sequence[Entry]) -> None:
-    deadline = trio.current_time() + EXPIRY_GRACE_S
-    while entries := await _different(fleet, pair, entries):
-        if trio.current_time() > deadline:
-            name, number = name_of(entries[0].key), len(entries)
-            more = f", and {count(number - 1, 'other key', 'does')} too" if number > 1 else ""
-            raise BackupError(f"key {name!r} differs after it was restored{more}")
-        await trio.sleep(local.READY_EVERY_S)
+    async for _ in Polling(EXPIRY_GRACE_S):
+        if not (entries := await _different(fleet, pair, entries)):
+            return
+    more = f", and {count(len(entries) - 1, 'other key', 'does')} too" if len(entries) > 1 else ""
+    raise BackupError(f"key {name_of(entries[0].key)!r} differs after it was restored{more}")
 
 
 async def _different(fleet: Fleet, pair: TrialNodes, entries: Sequence[Entry]) -> list[Entry]:
