@@ -29,6 +29,7 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import RestoreResult
 from ctl.backup.plan.stream import Argv
 from ctl.core.execute.connect.fleet import Command
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.keys.batches import dump_batches, dumps, exchange_for, replies_of
 from ctl.core.execute.keys.rdb import READ_BYTES, of_kind
 from ctl.core.execute.keys.replication_link import (
@@ -248,8 +249,7 @@ class SourceFollower(Follower):
 
     async def reach(self, offset: int) -> None:
         rewinds = self._rewinds
-        while self._settled < offset and self._rewinds == rewinds:
-            await trio.sleep(POLL_S)
+        await Polling(every_s=POLL_S).until(lambda: self._settled >= offset or self._rewinds != rewinds)
 
     def mark_stale(self, db: int, key: bytes) -> None:
         self._applier.mark_stale(db, [key])
@@ -311,7 +311,7 @@ class SourceFollower(Follower):
 
     async def _reconnect(self) -> tuple[Address, BufferedStream]:
         timeout_s = self._order.timeout_s
-        deadline = trio.current_time() + timeout_s
+        polling = Polling(timeout_s, every_s=RETRY_S)
         await trio.sleep(GATHER_S)
         while True:
             history = (await self._source.look())[self._shard]
@@ -326,11 +326,10 @@ class SourceFollower(Follower):
                 is_final = isinstance(error, SyncRefusedError) and (
                     not error.passing or "backlog" in error.text
                 )
-                if is_final or isinstance(error, TimedOut) or trio.current_time() > deadline:
+                if is_final or isinstance(error, TimedOut) or not await polling.pause():
                     raise ResyncError(
                         f"lost the connection to {node}, and its backlog lacks the writes since then"
                     ) from error
-                await trio.sleep(RETRY_S)
                 continue
             self.push_async_callback(link.aclose)
             self._replication_id = link.position.replication_id
@@ -436,15 +435,14 @@ class SourceFollower(Follower):
 
     async def _fetch(self, db: int, goal: int, keys: Sequence[bytes]) -> Fetched:
         """Reads keys from the node whose stream we follow, which may take until a failover has ended."""
-        deadline = None
+        polling = None
         while not self._is_forked:
             try:
                 return await self._fetch_once(db, goal, keys)
             except (LinkError, ResyncError):
-                deadline = deadline or trio.current_time() + self._order.timeout_s
-                if not self._source.is_patient or trio.current_time() > deadline:
+                polling = polling or Polling(self._order.timeout_s, every_s=RETRY_S)
+                if not (self._source.is_patient and await polling.pause()):
                     raise
-            await trio.sleep(RETRY_S)
             await self._source.look()
         raise _ForkedError
 

@@ -32,6 +32,7 @@ from ctl.changes.execute.journal.context import primary_addresses
 from ctl.changes.execute.journal.lock import Lock, LockLostError, locked
 from ctl.core.execute.connect.call import read_info
 from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.keys.routes import SlotRouter
 from ctl.core.execute.read.announcements import announcing
 from ctl.core.execute.read.gather import gather
@@ -74,7 +75,7 @@ from ctl.verify.plan import Difference
 from node.formats.batches.names import NameTable
 from node.resp.client import LinkError
 
-LOOK_EVERY_S = 0.5
+WATCH_EVERY_S = 0.5
 DRAIN_S = 30.0
 SYNCS_MAX = 5
 """In a row, each ending within `HEALTHY_S` of its load."""
@@ -194,8 +195,8 @@ class LiveImport:
         """Finds the source's primaries again. False if either side stays unusable for too long."""
         self.on_notice(f"{cause.text}; the import starts over as soon as both sides are stable")
         before: list[ClusterSnapshot] = []
-        deadline = trio.current_time() + self.order.timeout_s
-        while trio.current_time() < deadline:
+        polling = Polling(self.order.timeout_s, every_s=STABLE_S)
+        while True:
             origin, target = await find_source(self.order, self.origin), await self._usable_target()
             if origin is None and self.origin.snapshot is None and not self.origin.replicas:
                 return False  # nothing can take over
@@ -204,9 +205,9 @@ class LiveImport:
                 if before and not any(map(changed, before, now)):
                     self.origin = origin
                     return True
-                before, deadline = now, trio.current_time() + self.order.timeout_s
-            await trio.sleep(STABLE_S)
-        return False
+                before, polling = now, Polling(self.order.timeout_s, every_s=STABLE_S)
+            if not await polling.pause():
+                return False
 
     async def _usable_target(self) -> ClusterSnapshot | None:
         async with Fleet(self.order.into.credentials) as fleet:
@@ -502,7 +503,7 @@ class SyncSession:
                 self.followed_s = trio.current_time() - self._loaded_at
                 self._record_histories()
                 self._show_lag()
-            await trio.sleep(LOOK_EVERY_S)
+            await trio.sleep(WATCH_EVERY_S)
 
     def _show_lag(self) -> None:
         if not self._verifier.is_comparing:
@@ -554,12 +555,11 @@ class SyncSession:
 
     async def _catch_up(self) -> None:
         """Returns once the cluster has all that the sources have now."""
-        while True:
+        async for _ in Polling(every_s=POLL_S):
             if (offsets := await self._observe()) is not None:
                 await self._reach(offsets)
                 if offsets.keys() == set(self.origin.nodes):
                     return
-            await trio.sleep(POLL_S)
 
     async def _reach(self, offsets: dict[Address, int]) -> None:
         await concurrently([partial(each.reach, offsets[each.node]) for each in self._followers])
@@ -570,8 +570,7 @@ class SyncSession:
             if self._order.scans and self._outcome.is_complete:
                 await verifier.try_notifications()
                 self._job.on_notice("the copy is complete; stop the clients, then press Ctrl-C to verify it")
-            while not self._outcome.conflict_count:
-                await trio.sleep(LOOK_EVERY_S)
+            await Polling(every_s=WATCH_EVERY_S).until(lambda: self._outcome.conflict_count)
         except trio.Cancelled:
             if not draining.cancel_called:
                 self.is_ending, draining.deadline = True, trio.current_time() + DRAIN_S

@@ -21,6 +21,7 @@ from ctl.backup.execute.take import TransferMeter
 from ctl.backup.plan.restore import CHOOSE_DATABASE
 from ctl.changes.execute.journal.lock import is_ctl_key
 from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.keys.replication_link import link_errors
 from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError
@@ -102,8 +103,7 @@ class NotifiedFollower(Follower):
     async def reach(self, _offset: int, /) -> None:
         self._wanted = goal = self._wanted + 1
         self._is_wanted.set()
-        while self._settled < goal:
-            await trio.sleep(POLL_S)
+        await Polling(every_s=POLL_S).until(lambda: self._settled >= goal)
 
     def mark_stale(self, db: int, key: bytes) -> None:
         if self._owned is not None and not self._owned.has(db, key):

@@ -15,6 +15,7 @@ import trio
 
 from ctl.backup.plan.backup import changed, opened, slots_text
 from ctl.core.execute.connect.fleet import Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import gather
 from ctl.core.plan.evictions import Evictions
 from ctl.core.plan.loss_signs import FLUSHES, calls_in, counters_in, is_stale
@@ -28,7 +29,7 @@ from ctl.sources.plan.origin import DataSource
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
-RETRY_S = 0.1
+RETRY_S = 0.1  # each retry asks all nodes
 _SECTIONS = "commandstats", "server", "stats", "replication", "keyspace", "memory"  # flushes before offsets
 
 
@@ -55,18 +56,18 @@ class LiveSource:
         Raises UnreachableError, which is a ResyncError if slots have moved.
         """
         async with self._looking:
-            deadline = None
+            polling = None
             while True:
                 try:
                     return await self._histories()
                 except UnreachableError as error:
-                    is_late = deadline is not None and trio.current_time() > deadline
-                    if isinstance(error, ResyncError) or is_late or not self.is_patient:
+                    if isinstance(error, ResyncError) or not self.is_patient:
                         raise
-                    if deadline is None:
-                        deadline = trio.current_time() + self._order.timeout_s
+                    if polling is None:
+                        polling = Polling(self._order.timeout_s, every_s=RETRY_S)
                         self.on_notice(f"{error.text}; looking for the source's primary")
-                await trio.sleep(RETRY_S)
+                    if not await polling.pause():
+                        raise
                 if found := await find_source(self._order, self.origin):
                     self._adopt(found)
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import math
 from base64 import urlsafe_b64decode
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-import trio
-
 from ctl.core.execute.connect.fleet import Command
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.keys.batches import FULL_USAGE, each_key, in_database, replies_of, split_by_size
 from ctl.core.execute.read.definitions import (
     index_options,
@@ -34,7 +32,6 @@ from node.resp.client import Reply, ReplyError
 
 BATCH_KEYS = 7000
 _SERIES_PER_BATCH, _SAMPLES_PER_PAGE = 50, 2000
-_INDEXING_POLL_S = 0.1
 _BACKFILL = b"backfill_in_progress"  # only valkey-search has it, and its FT.INFO describes one shard
 _BUILDING = {b"indexing": b"percent_indexed", _BACKFILL: b"backfill_complete_percent"}
 _SERIES_SETTINGS = (b"retentionTime", b"sourceKey")
@@ -199,19 +196,18 @@ async def _built_infos(side: ServerReader, index: bytes) -> list[dict[bytes, Any
     async def build_state(node: Address) -> dict[bytes, Any]:
         return pairs_of(await read_listing(side, node, "FT.INFO", index))
 
-    before, deadline = None, math.inf
+    before = None
     while True:
         infos = list((await side.on_each(build_state)).values())
         if not any(progress := list(map(_build_progress, infos))):
             return infos
         if progress != before:
-            before, deadline = progress, trio.current_time() + side.timeout_s
-        elif trio.current_time() > deadline:
+            before, polling = progress, Polling(side.timeout_s, every_s=0.1)
+        if not await polling.pause():
             raise CtlError(
                 f"the search index '{name_of(index)}' of {side.nodes[0]} is still being built",
                 "Give a longer --timeout.",
             )
-        await trio.sleep(_INDEXING_POLL_S)
 
 
 async def read_documents(side: ServerReader, index: bytes) -> int | None:

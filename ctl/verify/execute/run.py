@@ -12,6 +12,7 @@ import trio
 from ctl.backup.plan.backup import TransferProgress, changed, opened
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.keys.losses import noting_losses
 from ctl.core.execute.read.gather import gather, some_are_silent
 from ctl.core.plan.evictions import is_evicting
@@ -28,7 +29,6 @@ from ctl.verify.execute.comparison import Comparison
 from ctl.verify.execute.side import ClusterReader, Info, ServerReader, open_cluster, open_server, open_source
 from ctl.verify.plan import VerifyReport
 
-POLL_S = 0.005
 UNPAUSE_S = 5.0
 COMPARISONS_MAX = 3
 
@@ -227,8 +227,7 @@ def _offset(info: Info) -> int:
 
 
 async def _wait(side: ServerReader, is_done: Callable[[Address, Info], bool], who: str) -> None:
-    deadline = trio.current_time() + side.timeout_s
-    while not all(is_done(*each) for each in (await side.infos("replication")).items()):
-        if trio.current_time() > deadline:
-            raise CtlError(f"{who} has not caught up within {side.timeout_s:g} s", "Give a longer --timeout.")
-        await trio.sleep(POLL_S)
+    async for _ in Polling(side.timeout_s, every_s=0.005):  # writes may be paused
+        if all(is_done(*each) for each in (await side.infos("replication")).items()):
+            return
+    raise CtlError(f"{who} has not caught up within {side.timeout_s:g} s", "Give a longer --timeout.")

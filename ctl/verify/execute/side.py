@@ -8,11 +8,10 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-import trio
-
 from ctl.backup.execute.filters import served
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.core.execute.connect.fleet import Command, Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.steady_time import steady_ms
 from ctl.core.execute.connect.tls import UNVERIFIED
 from ctl.core.execute.keys.batches import KeyCommands
@@ -32,7 +31,7 @@ from node.formats.batches.replies import Replies
 from node.resp.client import LinkError, ReplyError, encode_command
 
 SCAN_KEYS = 5000
-RETRY_S = 0.1
+RETRY_S = 0.1  # each retry asks all nodes
 
 Info = Mapping[str, str]
 OnKeys = Callable[[KeyBatch], Awaitable[None]]
@@ -191,14 +190,13 @@ class ClusterReader(ServerReader):
         self._learn(await gather(self.fleet, [view.address for view in self.snapshot.views]))
 
     async def on_each(self, read: Callable[[Address], Awaitable[Any]]) -> dict[Address, Any]:
-        deadline = trio.current_time() + self.timeout_s
+        polling = Polling(self.timeout_s, every_s=RETRY_S)
         while True:
             try:
                 return await super().on_each(read)
             except NodeLostError:
-                if trio.current_time() > deadline:
+                if not await polling.pause():
                     raise
-            await trio.sleep(RETRY_S)
             await self._refresh()
 
     async def send(self, db: int, keys: Sequence[bytes], commands: Sequence[Command]) -> list[Any]:
@@ -218,7 +216,7 @@ class ClusterReader(ServerReader):
         return await self._routes.scatter(keys, commands.width, ask_owner)
 
     async def scan(self, wants: Callable[[int], bool], on_keys: OnKeys) -> None:
-        cursor, deadline = Cursor(self.slots), trio.current_time() + self.timeout_s
+        cursor, polling = Cursor(self.slots), Polling(self.timeout_s, every_s=RETRY_S)
         visited: set[str] = set()
 
         async def on_wanted(keys: KeyBatch) -> None:
@@ -237,16 +235,15 @@ class ClusterReader(ServerReader):
                         await self._scan_node(node, wants, on_wanted if node_id in visited else on_keys)
                         visited.add(node_id)
                         cursor.leave(await ask(self.fleet, node, "server"))
-                        deadline = trio.current_time() + self.timeout_s
+                        polling = Polling(self.timeout_s, every_s=RETRY_S)
                 except (NodeLostError, LinkError, ReplyError) as error:
                     cursor.abandon()
                     why = f" ({error})"
-            if cursor.pending and trio.current_time() > deadline:
+            if cursor.pending and not await polling.pause():
                 raise CtlError(
                     f"{slots_named(cursor.pending, 'is')} not served in the cluster of {self.nodes[0]}{why}",
                     f"`ctl cluster check --addr {self.nodes[0]}` says more.",
                 )
-            await trio.sleep(RETRY_S if cursor.pending else 0)
 
 
 @contextmanager
