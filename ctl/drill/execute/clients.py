@@ -20,6 +20,7 @@ import trio
 
 from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.core.execute.connect.identity import IdentityError
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
 from ctl.drill.execute.discovery import Discovery
 from ctl.drill.plan.history import FOREIGN, Read, Write, WriteOutcome
@@ -329,10 +330,9 @@ class Workload:
                         nursery.start_soon(one, keys)
 
     async def _until_done(self, group: ClientGroup, work: Callable[[], object]) -> None:
-        while True:
+        async for _ in Polling():
             try:
                 await work()  # type: ignore[misc]
                 return
             except RequestError:
                 await group.learn()
-                await trio.sleep(PAUSE_AFTER_ERROR_S)

@@ -25,6 +25,7 @@ from ctl.changes.execute.change import ChangeTarget
 from ctl.changes.execute.journal.autopilot_status import holding_autopilot
 from ctl.changes.execute.journal.drill_lock import DrillLock, drill_lock
 from ctl.core.execute.connect.fleet import Credentials, Fleet, primary_exception
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.aof import await_aof
 from ctl.core.execute.read.full_disks import require_surviving_copies
 from ctl.core.execute.read.gather import gather
@@ -64,7 +65,6 @@ CLEAN_UP_TIMEOUT_S = 10.0
 HEAL_TIMEOUT_S = 90.0
 SILENT_FOR_S = 0.5
 POLL_EVERY_S = 0.1
-LOOK_EVERY_S = 0.02
 READ_LOGS_EVERY_S = 0.25
 FINISH_REPAIR = "Unless an autopilot is running, finish the repair with `ctl cluster autopilot --once`."
 
@@ -312,10 +312,10 @@ class DrillRunner:
     async def _warm_up(self) -> None:
         """Returns when all writers have had successes for a while. Raises CtlError."""
         wanted = len(self._groups) * len(self._shards)
-        with trio.move_on_after(WARM_UP_TIMEOUT_S) as scope:
-            while len(self._workload.acked()) < wanted and not self._interrupted.is_set():
-                await trio.sleep(LOOK_EVERY_S)
-        if scope.cancelled_caught:
+        polling = Polling(WARM_UP_TIMEOUT_S)
+        if not await polling.until(
+            lambda: len(self._workload.acked()) >= wanted or self._interrupted.is_set()
+        ):
             errors = self._records.errors
             why = f": {errors[-1].text}" if errors else ""
             raise CtlError(f"the clients could not write to all shards{why}", "No fault was injected.")
@@ -386,11 +386,8 @@ class DrillRunner:
         since_s = trio.current_time()
         await self._until_well(timeout_s)
         wanted = len(self._groups) * len(self._shards)
-        with trio.move_on_after(timeout_s):
-            while len(self._workload.acked(since_s)) < wanted:
-                await trio.sleep(LOOK_EVERY_S)
-            return
-        raise CtlError("some clients still cannot write")
+        if not await Polling(timeout_s).until(lambda: len(self._workload.acked(since_s)) >= wanted):
+            raise CtlError("some clients still cannot write")
 
     async def _until_well(self, timeout_s: float) -> None:
         if self._replacement:

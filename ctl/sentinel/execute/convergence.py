@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import trio
 
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.plan.steps import OnEvent, Waiting
 from ctl.errors import CtlError, UnreachableError
 from ctl.sentinel.execute.gather import SentinelConnections
 from ctl.sentinel.plan.convergence import unmet_condition
 from ctl.sentinel.snapshot import SentinelSnapshot
-
-LOOK_EVERY_S = 0.1
 
 
 async def wait_for_convergence(
@@ -23,7 +22,7 @@ async def wait_for_convergence(
     """
     said = "no sentinel answers"
     with trio.move_on_after(timeout_s):
-        while True:
+        async for _ in Polling():
             try:
                 snapshot = await party.look()
                 missing = unmet_condition(snapshot, servers, sentinels)
@@ -34,5 +33,4 @@ async def wait_for_convergence(
             if missing != said:
                 said = missing
                 on_event(Waiting(missing))
-            await trio.sleep(LOOK_EVERY_S)
     raise CtlError(f"after {timeout_s:g} s {said}", "`ctl sentinel check` says what is wrong.")

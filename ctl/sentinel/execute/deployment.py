@@ -12,6 +12,7 @@ import trio
 from ctl.access.plan.passwords import NODES, SENTINELS, hash_of
 from ctl.changes.execute.journal.deployment import Deployment
 from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, UnreachableError
 from ctl.inspection import text_of
@@ -20,7 +21,6 @@ from ctl.sentinel.snapshot import DeploymentSnapshot, flags_of
 from ctl.snapshot import Address, ClusterSnapshot
 from node.resp.client import LinkError, ReplyError
 
-LOOK_EVERY_S = 0.1
 BACK_WITHIN_S = 3.0
 NO_ACL_FILE = "not configured to use an ACL file"
 _NAMED = re.compile(r" name=sentinel-([0-9a-f]{8})-.* user=(\S+)")
@@ -122,7 +122,7 @@ class SentinelDeployment(Deployment):
     async def _is_back(self, sentinel: Address, name: str, since_s: float) -> bool:
         """Whether the primary has answered the sentinel since `since_s`; waits briefly for that."""
         with trio.move_on_after(BACK_WITHIN_S):
-            while True:
+            async for _ in Polling():
                 try:
                     primary = (await ask_sentinel(self._party.sentinels, sentinel, name)).primary
                 except (LinkError, ReplyError):
@@ -131,7 +131,6 @@ class SentinelDeployment(Deployment):
                 is_linked = not {"disconnected", "s_down"} & flags_of(primary)
                 if is_linked and answered_ms < (trio.current_time() - since_s) * 1000:
                     return True
-                await trio.sleep(LOOK_EVERY_S)
         return False
 
     async def _logins(self, snapshot: DeploymentSnapshot) -> dict[str, str]:

@@ -7,11 +7,12 @@ from dataclasses import dataclass
 import trio
 
 from ctl.core.execute.connect.fleet import primary_exception
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import refused
 from ctl.core.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.errors import CtlError, UnreachableError
 from ctl.roles.execute.failover import PROBE_START_S, FailoverReport, WriteProbe
-from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
+from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import SentinelConnections, info_of
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView
 from ctl.snapshot import Address
@@ -145,14 +146,13 @@ async def _until_replaced(
 ) -> Address:
     on_event(Waiting(f"{leader} has not named another primary yet"))
     with trio.move_on_at(deadline_s):
-        while True:
+        async for _ in Polling(every_s=0.1):  # the resolution of the reported time
             reply = await party.sentinels.call(leader, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", snapshot.name)
             match reply:
                 case [bytes(host), bytes(port)]:
                     named = Address(host.decode(), int(port))
                     if named != snapshot.primary.address:
                         return named
-            await trio.sleep(LOOK_EVERY_S)
     raise CtlError(
         f"after {timeout_s:g} s {snapshot.primary.name} is still the primary",
         f"The log of the sentinel {leader} says why: look for -failover-abort.",

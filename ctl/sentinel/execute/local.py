@@ -11,6 +11,7 @@ import trio
 
 from ctl.access.execute.missed_rotation import require_rotated
 from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.plan.steps import OnEvent, StageDone, StageStarted, Waiting
 from ctl.errors import CtlError, UsageError
 from ctl.local.execute import cluster as local
@@ -29,7 +30,7 @@ from ctl.membership.execute.create import (
     or_give_up,
     require_unused_directory,
 )
-from ctl.sentinel.execute.convergence import LOOK_EVERY_S, wait_for_convergence
+from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.gather import PROGRAM, MonitoredPrimary
 from ctl.sentinel.execute.strangers import require_unwatched
 from ctl.sentinel.snapshot import SentinelSnapshot
@@ -192,13 +193,12 @@ async def _until_followed(cluster: LocalCluster, fleet: Fleet, on_event: OnEvent
     """Waits until every running replica has synced with its primary, if that is running."""
     running = [cluster.address(node) for node in cluster.running if not node.is_sentinel]
     for address in running:
-        while True:
+        async for _ in Polling():
             info = await _replication(fleet, address)
             follows = Address(info.get("master_host", ""), int(info.get("master_port", "0")))
             if follows not in running or info.get("master_link_status") == "up":
                 break
             on_event(Waiting(f"{address} is still synchronising"))
-            await trio.sleep(LOOK_EVERY_S)
 
 
 async def _replication(fleet: Fleet, address: Address) -> dict[str, str]:

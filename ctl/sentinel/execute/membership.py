@@ -10,6 +10,7 @@ from ctl.access.plan.copy_users import Settings, other_settings
 from ctl.access.plan.users import shared
 from ctl.changes.execute.only_copy import own_libraries
 from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.gather import refused
 from ctl.core.execute.read.settings import CONFIG, settings_of
 from ctl.core.execute.read.users import give_users, save, shared_users, users_of
@@ -32,7 +33,6 @@ from ctl.snapshot import Address, parse_info, server_name
 from ctl.text import count
 from node.resp.client import LinkError, ReplyError
 
-LOOK_EVERY_S = 0.1
 TAKEN = "Duplicate master name"
 STOP_IT = "Stop it, then remove it again."
 OF_ALL = ("sentinel-user", "sentinel-pass", "resolve-hostnames", "announce-hostnames")
@@ -308,14 +308,13 @@ async def _until_dropped(
     primary = watching_of(snapshot).primary
     listed = f"the primary still lists {replica}, and drops a hanging replica only after its repl-timeout"
     with trio.move_on_after(timeout_s):
-        while True:
+        async for _ in Polling():
             info = await _info(fleet, primary)
             if parse_info(info).get("role") != "master":
                 raise CtlError(f"{primary} is no longer the primary", "Run it again after the failover.")
             if f":ip={replica.host},port={replica.port}," not in info:
                 return
             on_event(Waiting(listed))
-            await trio.sleep(LOOK_EVERY_S)
     raise CtlError(f"after {timeout_s:g} s {listed}", STOP_IT)
 
 
@@ -330,7 +329,7 @@ async def _until_it_knows(
 ) -> None:
     missing = f"{address} does not answer"
     with trio.move_on_at(deadline_s):
-        while True:
+        async for _ in Polling():
             views, _ = await party.look_at_sentinels()
             view = next((view for view in views if view.address == address), None)
             if view is not None:
@@ -341,7 +340,6 @@ async def _until_it_knows(
                     f" and {len(view.peers)} of {count(others, 'other sentinel')} again"
                 )
             on_event(Waiting(missing))
-            await trio.sleep(LOOK_EVERY_S)
     raise CtlError(
         f"after {timeout_s:g} s {missing}", "Run it again when `ctl sentinel check` finds nothing."
     )
