@@ -19,7 +19,7 @@ from ctl.snapshot import ClusterSnapshot
 
 
 def show_layout(layout: Layout) -> None:
-    """Prints to stderr, because the layout is part of the confirmation prompt, not of the result."""
+    """Prints the layout to stderr, since it is part of the confirmation prompt, not of the result."""
     print_layout(stderr(), layout)
 
 

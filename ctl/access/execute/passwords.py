@@ -246,7 +246,7 @@ class PasswordRotator:
                 )
 
     async def _share(self) -> None:
-        """Makes the result the cluster's, so that a restart or a new node has the same passwords."""
+        """Publishes the passwords cluster-wide, so that restarted and new nodes have them too."""
         found, user = await self._look(), self._step.user
         if await can_share(self._context.fleet, found.snapshot):
             holdings = [holding for _, holding in found.nodes]

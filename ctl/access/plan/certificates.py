@@ -96,7 +96,7 @@ def certificate_risks(current: Settings, authority: str | None) -> tuple[str, ..
 
 
 def is_for_servers_only(certificate: bytes) -> bool:
-    """Searches the DER form, since Python does not decode the extended key usage."""
+    """Whether it allows serverAuth but not clientAuth. Searches the DER, as Python decodes neither."""
     return _SERVER_AUTH in certificate and _CLIENT_AUTH not in certificate
 
 

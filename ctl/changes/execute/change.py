@@ -219,7 +219,7 @@ async def _with_passwords(fleet: Fleet, snapshot: ClusterSnapshot, step: Step) -
 
 
 async def _require_planned_settings(fleet: Fleet, snapshot: ClusterSnapshot, change: Change) -> None:
-    """A refusal or a rollback restores the values in the plan, so they must still be the nodes'."""
+    """Raises PlanError if a setting has changed since the plan, whose values a rollback would restore."""
     servers, seen = snapshot.without_sentinels, set[str]()
     for step in change.steps if change.verb in ("set-config", "rotate-certificates") else ():
         if isinstance(step, Configure) and seen.isdisjoint(step.values):

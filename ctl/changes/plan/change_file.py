@@ -122,7 +122,7 @@ def change_of(document: object) -> Change:
 
 
 def _with_newcomers(steps: Sequence[Step]) -> tuple[Step, ...]:
-    """Users go only to the node that is to join, whoever has its address by now."""
+    """Ties each CopyUsers to the joining node's ID, so that no other node at its address gets the users."""
     ids = {step.address: step.node for step in steps if isinstance(step, Join) and step.node}
     return tuple(
         replace(step, address=step.address.of_node(ids[step.address]))

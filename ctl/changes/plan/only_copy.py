@@ -86,7 +86,7 @@ def given_up(snapshot: ClusterSnapshot, steps: Sequence[Step]) -> list[Member]:
 
 
 def may_have_data_file(info: Mapping[str, str]) -> bool:
-    """False for a primary that has no AOF, has never saved or loaded a snapshot, and was never a replica."""
+    """Whether the node has an AOF, has ever saved or loaded a snapshot, or has ever been a replica."""
     history = [info.get(name) for name in ("rdb_saves", "rdb_last_load_keys_loaded", "second_repl_offset")]
     started_s = int(info.get("server_time_usec", 0)) // 1_000_000 - int(info.get("uptime_in_seconds", 0))
     has_saved = int(info.get("rdb_last_save_time", 0)) > started_s + 1  # CONFIG RESETSTAT clears rdb_saves

@@ -18,7 +18,7 @@ STYLES = {
 
 
 def print_autopilot(console: Console, status: AutopilotStatus) -> None:
-    """Prints nothing if no autopilot is running or paused."""
+    """Prints the autopilots' state and latest actions; nothing if none is running or paused."""
     if status.pause:
         absent = "" if status.reports else " · not running"
         console.print(Text.assemble("autopilot ", (str(status.pause), STYLES["paused"]), absent))

@@ -77,7 +77,7 @@ def _masked(step: Step) -> Step:
 
 
 def done_line(change: Change) -> str:
-    """The title, which is an order, as a result: `removed 10.0.0.1:7000`."""
+    """The imperative title in the past tense: `removed 10.0.0.1:7000`."""
     verb, _, rest = change.title.partition(" ")
     return f"{_PAST_TENSE[verb]} {rest}" if verb in _PAST_TENSE else f"done: {change.title}"
 

@@ -58,7 +58,7 @@ def _first_figures(took_ms: int, reports: Sequence[MoveProgress]) -> Html:
 
 
 def _pace(reports: Sequence[MoveProgress]) -> Html:
-    """Slots moved between two progress reports are spread evenly over that interval."""
+    """Charts the slots moved per second, averaged between progress reports."""
     total_s = reports[-1].elapsed_s or 1.0
     step_s = total_s / STEPS
     rates = [0.0] * STEPS

@@ -235,7 +235,7 @@ def _keep_tls_option(ctx: click.Context, parameter: click.Parameter, value: obje
 
 
 def _absolute(path: Path) -> str:
-    """Resolves links only up to the last "..": Kubernetes and certbot renew files by repointing a link."""
+    """Makes a path absolute. Keeps links after the last "..": Kubernetes and certbot repoint them."""
     start = next((each for each in (path, *path.parents) if each.name == ".."), None)
     return str(start.resolve() / path.relative_to(start) if start else path.absolute())
 
@@ -253,7 +253,7 @@ def credentials(user: str | None, password: str | None, seeds: Addresses = ()) -
 
 
 def option_or_url(parameter: str, value: str | None, in_url: str | None) -> str | None:
-    """An option on the command line overrides a URL, which overrides the option's environment variable."""
+    """The value from the command line, or else from the URL, or else from the environment."""
     return value if is_typed(parameter) else in_url or value
 
 
@@ -315,7 +315,7 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
 
 
 def _warn_of_ignored_directory(directory: Path) -> None:
-    """Only if it was given in the same way as the address, so that neither is more explicit."""
+    """Warns if the directory and the address were given in the same way, so that neither is more explicit."""
     ctx = click.get_current_context()
     is_tie = ctx.get_parameter_source("addr") == ctx.get_parameter_source("directory")
     if is_tie and not ctx.meta.get(ADDRESSES) and directory.is_dir():

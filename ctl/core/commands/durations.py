@@ -16,7 +16,7 @@ _UNIT_NAMES = {"s": "seconds", "ms": "milliseconds"}
 
 @dataclass(eq=False)
 class Duration(click.ParamType[float]):
-    """The limits, the result and a bare number are all in `unit`. With `whole`, the result is an int.
+    """A duration option. Its limits, its result and a bare number are in `unit`; `whole` gives an int.
 
     `needs_unit` refuses bare numbers, for options where nobody would think of seconds.
     `inf` is a bare number, so it passes unless there is a maximum or the result is `whole`.
@@ -50,13 +50,13 @@ class Duration(click.ParamType[float]):
         return int(amount) if self.whole else amount
 
     def describe_range(self) -> str:
-        """Empty if any duration will do."""
+        """The limits as a phrase; empty if there are none."""
         if self.most < math.inf:
             return f"{self._format(self.least)} to {self._format(self.most)}"
         return f"at least {self._format(self.least)}" if self.least else ""
 
     def _amount(self, text: str) -> float:
-        """NaN if the text is not a duration."""
+        """Parses a duration into `unit`; NaN if the text is not one."""
         if (ms := duration_ms(text)) is not None:
             return float(ms / UNIT_MS[self.unit])
         if not self.needs_unit:

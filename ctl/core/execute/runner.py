@@ -171,8 +171,8 @@ class _RunningStage:
         return lacks, left, [view for view in snapshot.views if view.address in lacks]
 
     async def _await_sample(self, step: AwaitEach) -> None:
-        """Polling all nodes of a large cluster would slow their gossip. So a few are watched first, until
-        they are ready or need remedies.
+        """Watches a few nodes until they are ready or need remedies. Polling all nodes of a large cluster
+        would slow their gossip.
         """
         pending = step.nodes[:: -len(step.nodes) // SAMPLE_NODES]
         self._fewest = before = slow_at = math.inf

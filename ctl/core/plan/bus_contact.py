@@ -145,7 +145,7 @@ class BusWatch:
         self._waits: dict[Address, dict[Address, _Wait]] = {}  # by caller and bus address
 
     def observe(self, snapshot: ClusterSnapshot, now_s: float) -> None:
-        """Raises SilentBusError after SILENCE_S; not in a large cluster, whose nodes may merely be busy."""
+        """Tracks silent addresses. Raises SilentBusError after SILENCE_S, except in a large cluster."""
         earlier, self._waits = self._waits, {}
         for view in snapshot.views:
             former = earlier.get(view.address, {})

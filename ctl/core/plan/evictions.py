@@ -32,7 +32,7 @@ def _is_full(node: Address, info: Mapping[str, str], without_bytes: int = 0) -> 
 
 
 class Evictions(NamedTuple):
-    """Those between two replies to INFO."""
+    """A node's evictions between two replies to INFO."""
 
     node: Address
     before: Mapping[str, str]

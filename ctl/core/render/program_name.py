@@ -26,12 +26,12 @@ Edit = tuple[int, int, str]
 
 
 def as_typed(text: str) -> str:
-    """Hints are written with `ctl` and select no cluster. This adapts them to the user's command line."""
+    """Adapts hints, which say `ctl` and select no cluster, to the user's command line."""
     return edited(text, edits(text))
 
 
 def for_this_cluster(text: str) -> str:
-    """Only adds the user's --addr or --dir."""
+    """Adds the user's --addr or --dir to the commands in `text`, but keeps the program's name."""
     return edited(text, _selections(text))
 
 

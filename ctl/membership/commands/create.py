@@ -211,7 +211,7 @@ class CreateOptions:
 
 
 def _nodes_of_one_shard(ctx: click.Context) -> int:
-    """Either --nodes or --replicas implies the other. Raises UsageError if they disagree."""
+    """The number of nodes, from --nodes or --replicas. Raises UsageError if they disagree."""
     implied = {"nodes": ctx.params["nodes"], "replicas": ctx.params["replicas"] + 1}
     given = {nodes for name, nodes in implied.items() if _is_given(ctx, name)}
     if len(given) > 1:

@@ -57,7 +57,7 @@ def _is_outside(node: NodeView, snapshot: ClusterSnapshot) -> bool:
 
 
 async def is_in_use_elsewhere(context: ChangeContext, address: Address) -> bool:
-    """A handshake is no use: it may be ours, and has no true ID yet."""
+    """Whether the node is an outsider with slots, keys or peers. A handshake may be ours, and is ignored."""
     snapshot = await context.look()
     return any(
         snapshot.identities.isdisjoint(view.by_id)
@@ -92,7 +92,7 @@ async def stop_node(context: ChangeContext, step: Stop) -> None:
 
 
 async def _end_node(context: ChangeContext, port: int, *, remove: bool) -> LocalCluster:
-    """Copies that this change has kept in the node's directory outlast it. Raises CtlError."""
+    """Stops a local node. With `remove`, deletes its files except the kept copies. Raises CtlError."""
     cluster = _local(context)
     for node in (each for each in cluster.nodes if remove and each.port == port):
         move_kept_copies(cluster, node, lambda event: context.note(event.text))
@@ -148,7 +148,7 @@ async def join(context: ChangeContext, step: Join) -> None:
 
 
 async def _drop_definitions(context: ChangeContext, node: Address) -> None:
-    """Search definitions merge by time, so a newcomer's would replace or delete those of the cluster."""
+    """Drops a newcomer's search indexes. Definitions merge by time, so they could replace the cluster's."""
     names, reset = await context.fleet.pipeline(node, [("FT._LIST",), ("CLUSTER", "RESET", "SOFT")])
     own = [name_of(each) for each in names if isinstance(each, bytes)] if isinstance(names, list) else []
     if isinstance(reset, ReplyError):
@@ -266,7 +266,7 @@ async def _copy_functions(context: ChangeContext, members: list[NodeView], newco
 
 
 async def _look_once_loaded(context: ChangeContext, node: str) -> ClusterSnapshot:
-    """An emptied shard copies its receiver, and Redis 7.0 refuses CLUSTER while it loads. Raises CtlError."""
+    """Takes a snapshot once `node` has loaded; until then Redis 7.0 refuses CLUSTER. Raises CtlError."""
     deadline_s = trio.current_time() + context.timeout_s
     while True:
         snapshot = await context.look()
@@ -312,7 +312,7 @@ async def leave(context: ChangeContext, step: Leave) -> None:
 
 
 async def _save_successors(context: ChangeContext, snapshot: ClusterSnapshot, leaver: Member) -> None:
-    """The leaver's file may be the only one with some keys. Raises CtlError.
+    """Makes the leaver's successors save, if its file may be the only one with some keys. Raises CtlError.
 
     That applies to a shard's last replica, and to a primary that another tool has emptied.
     """

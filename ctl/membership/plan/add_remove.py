@@ -83,7 +83,7 @@ def check_role(snapshot: ClusterSnapshot, member: Member, replica_of: str | None
 
 
 def needs_new_id(newcomer: NodeView) -> bool:
-    """A soft reset keeps the ID and the epoch. By that ID, ctl would take its next cluster for the former.
+    """Whether the node was in a cluster before. By its old ID, ctl would mistake the new cluster for that.
 
     Redis or Valkey nodes that still know it would believe its new slots, and delete their keys.
     """

@@ -67,7 +67,7 @@ def _strangers(snapshot: ClusterSnapshot, newcomer: str, count: int) -> str | No
 
 
 def _uninformed(snapshot: ClusterSnapshot, newcomer: str, *, must_serve: bool) -> str | None:
-    """Only its owner announces a slot, so the newcomer cannot learn those of a primary that is down."""
+    """What the newcomer has yet to learn, except a failed primary's slots: only owners announce slots."""
     known = next((v.owners() for v in snapshot.views if v.myself.node_id != newcomer), {})
     down = {member.node_id for member in snapshot.failed if not member.reachable}
     wanted = {node: slots for node, slots in known.items() if node not in down}

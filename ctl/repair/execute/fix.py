@@ -152,7 +152,7 @@ async def _harmful(
 
 
 def _with_size(snapshot: ClusterSnapshot, move: Move) -> Move:
-    """A node does not measure keys in other nodes' slots, so they count as its average key."""
+    """Adds a size to the move, from the node's average key: it does not measure keys in foreign slots."""
     holder = snapshot.member(move.source)
     if move.size_bytes is not None or holder is None or holder.view is None:
         return move

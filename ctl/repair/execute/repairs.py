@@ -137,7 +137,7 @@ class Repairer:
         await run(plan, self._fleet, lambda _: None, timeout_s=self._context.timeout_s)
 
     async def rejoin(self, step: Rejoin) -> None:
-        """Takes a second round if only the first one reveals where a node is."""
+        """Makes the new addresses known, in several rounds if one reveals where another node is."""
         sent: set[tuple[str, str]] = set()
         while True:
             looked = await inspection_of(self._fleet, await self._context.look(), count_keys=False)

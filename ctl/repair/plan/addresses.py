@@ -86,7 +86,7 @@ def moved(looked: Inspection | ClusterSnapshot, view: NodeView) -> list[Member]:
 
 
 def may_be_copy(snapshot: ClusterSnapshot, view: NodeView) -> bool:
-    """Whether the node says so, or cannot hear a node that hears its ID at another address."""
+    """Whether the node reports that it is a copy, or cannot hear a node that hears its ID elsewhere."""
     node = view.myself.node_id
     return bool(view.copy_of) or any(
         line.address != view.ip_address

@@ -269,7 +269,7 @@ class _Planner:
         return Diagnosis(change, tuple(self._left), tuple(self._collisions))
 
     def _report_outage(self) -> None:
-        """If clients are refused, leaves that and its causes. A repair cannot be expected to add replicas."""
+        """Records an outage and its causes as unfixed. A repair cannot be expected to add replicas."""
         findings = check(self._inspection)
         codes = {DOWN, "copy"} if self._wishes.has_run else {DOWN, "copy", "writes-refused"}
         outages = [each for each in findings if each.code in codes or (each.code == "failed" and each.slots)]
@@ -281,14 +281,14 @@ class _Planner:
             self._leave(finding.code, finding.text, finding.action, finding.slots)
 
     def _is_cut_off(self, member: Member) -> bool:
-        """Redis and Valkey report cluster_state:ok for a node timeout after a start, even if they are."""
+        """Whether it hears no other node. Just after a start, Redis and Valkey report `ok` even so."""
         view = member.view
         return view is not None and len(self._snapshot.views) > 1 and not any(map(view.hears, view.others))
 
     # nodes
 
     def _introductions(self) -> list[Step]:
-        """One introduction per pair of nodes is enough, since a handshake is mutual."""
+        """The steps that introduce strangers: one per pair of nodes, since a handshake is mutual."""
         gone = {member.node_id for member in self._forgotten}
         pairs: dict[frozenset[str], Meet] = {}
         for view in self._snapshot.views:
@@ -367,7 +367,7 @@ class _Planner:
     # slots
 
     def _ordered(self, settles: Sequence[AssignSlots]) -> list[AssignSlots]:
-        """A primary's last slots leave at the end, since it then becomes a replica and drops its keys."""
+        """Sorts a primary's last slots to the end, since it then becomes a replica and drops its keys."""
         opened, last = SlotSet(open_anywhere(self._snapshot)), SlotSet()
         for member in self._snapshot.slot_owners:
             if member.reachable and not member.line.slots - opened:
@@ -513,7 +513,7 @@ class _Planner:
         return [self._settle(owner, sorted(slots), _FOREIGN_KEYS) for owner, slots in groups.items()]
 
     def _hidden(self) -> list[AssignSlots]:
-        """Only the repair can find out which slots hidden keys are in, so it gets all that are closed."""
+        """The steps that collect hidden keys. They cover all closed slots, since the keys' are unknown."""
         hiding = [m for m in self._snapshot.primaries if self._inspection.facts_of(m).hidden_keys]
         if not hiding:
             return []

@@ -151,7 +151,7 @@ def _compare(
 
 
 def _require_same_shard(planned: Failover, now: ClusterSnapshot) -> None:
-    """During the question, another replica may have been elected, or this one may have restarted empty."""
+    """Raises CtlError if another replica was elected during the prompt, or this one restarted empty."""
     replica = now.member(planned.replica.node_id)
     if replica and (primary := now.member(replica.line.primary_id or "")):
         if primary.node_id != planned.primary.node_id:

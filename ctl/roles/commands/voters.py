@@ -94,7 +94,7 @@ def command(nodes: tuple[str, ...], auto: bool, primaries: bool, force: bool, **
 
 
 def _override(opts: ChangeOptions, snapshot: ClusterSnapshot, step: SetVoters) -> None:
-    """Runs without the lock and the journal: the cluster refuses writes, and this cannot be undone."""
+    """Replaces the voters without a vote, lock or journal: writes are refused, and there is no undo."""
     roster, risks = Roster.of(snapshot), (FORCE_WARNING, *voter_risks(snapshot, [step]))
     change = Change("voters", "replace the voters without a vote", roster, (step,), risks)
     if not opts.as_json:

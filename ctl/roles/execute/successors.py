@@ -61,7 +61,7 @@ class SuccessorCheck:
                 raise PlanError(difference, f"It must not take over. {COPY_AGAIN} {HOW_TO_SKIP}.")
 
     async def difference(self, snapshot: ClusterSnapshot, replica: Member) -> str:
-        """Empty if none is found."""
+        """Describes how the replica differs from its primary; empty if no difference is found."""
         primary = snapshot.member(replica.line.primary_id or "")
         if primary is None or not await needs_comparison(self.credentials, primary, replica):
             return ""

@@ -252,12 +252,12 @@ def best_replica(snapshot: ClusterSnapshot, primary: Member) -> Member:
 
 
 def _most_advanced(nodes: Sequence[Member]) -> Member:
-    """The first wins a tie."""
+    """The node with the newest data; the first wins a tie."""
     return reduce(lambda best, each: each if _is_ahead(each, best) else best, nodes)
 
 
 def _is_ahead(node: Member, other: Member) -> bool | None:
-    """Offsets count only within one history. Otherwise the later link wins; None if that is unknown."""
+    """Whether `node` has newer data: by offset in one history, else by the later link. None if unknown."""
     ours, theirs = node.view, other.view
     is_linked = "up" in (node.link_state, other.link_state)
     if ours and theirs and not (is_linked or ours.data_position or theirs.data_position):

@@ -110,7 +110,7 @@ async def exports(fleet: Fleet, source: Address) -> list[MigrationJob]:
 
 
 async def _listed(fleet: Fleet, node: Address) -> list[dict[str, str]]:
-    """Waits for a source that has given away its last slot, and is loading the target's data."""
+    """The node's migrations. Retries while it is loading, as a source does after losing its last slot."""
     async for _ in Polling():
         try:
             reply = await fleet.call(node, "CLUSTER", "GETSLOTMIGRATIONS")

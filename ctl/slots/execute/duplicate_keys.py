@@ -82,7 +82,7 @@ async def compare(
 
 
 async def _no_touch(fleet: Fleet, nodes: Iterable[Address], state: str, db: int) -> bool:
-    """Whether all nodes accept it."""
+    """Sends CLIENT NO-TOUCH, and returns whether all nodes accept it."""
     replies = [await fleet.pipeline(node, [("CLIENT", "NO-TOUCH", state)], db=db) for node in nodes]
     return all(each == [b"OK"] for each in replies)
 
@@ -154,7 +154,7 @@ async def _digest(fleet: Fleet, address: Address, key: bytes, kind: bytes, dump:
 
 
 async def _field_expiry(fleet: Fleet, address: Address, key: bytes, fields: list[Reply], db: int) -> bytes:
-    """Empty if no field expires, as on a server without HPEXPIRETIME."""
+    """Encodes the fields' expiry times; empty if none expires, as on a server without HPEXPIRETIME."""
     names = sorted(field for field in fields if isinstance(field, bytes))
     [reply] = await asking(fleet, address, [("HPEXPIRETIME", key, "FIELDS", len(names), *names)], db=db)
     times_ms = reply if isinstance(reply, list) else []

@@ -56,7 +56,7 @@ class LossWatch:
         self.unsaved = dict(unsaved)
 
     async def record(self, snapshot: ClusterSnapshot, route: MoveRoute, *, has_keys: bool) -> None:
-        """Call before a group of slots moves. `snapshot` names the target's replicas."""
+        """Records the run IDs of the target and its replicas. Call it before a group of slots moves."""
         target, info = route.target_id, await read_info(self._context.fleet, route.target)
         if not info:
             raise UnreachableError(f"{route.target} does not answer")

@@ -228,7 +228,7 @@ class MoverSelector:
         self._meter.add(MovedKeys(slots=len(by_nodes)))
 
     async def _one(self, mover: KeyMover, move: Move, on_group: OnGroup) -> NodeView:
-        """Returns the new owner."""
+        """Runs one move, and returns the view of the new owner."""
         snapshot = await self._look_at(move)
         giver, taker = self.ends(move)
         target = self._context.primary(snapshot, taker)
@@ -267,7 +267,7 @@ class MoverSelector:
         return target.view
 
     async def _require_no_other_keys(self, giver: Member, slots: SlotSet, planned_id: str) -> None:
-        """Ignores the slots of the giver's other moves: it may still be deleting their keys."""
+        """Checks for stray keys, except those of the giver's other moves, which it may still be deleting."""
         if not giver.line.slots - slots:
             await require_no_other_keys(self._context.fleet, giver, slots | self._given[planned_id])
 
@@ -349,7 +349,7 @@ class MoverSelector:
     async def _move_databases(
         self, route: MoveRoute, slots: SlotSet, on_group: OnGroup, key_bytes: float
     ) -> None:
-        """Unsharded databases never move key by key: their scripts and transactions would fail meanwhile."""
+        """Moves unsharded databases atomically: key by key, their scripts and transactions would fail."""
         atomic = await mover_class(self._context.fleet, (route.source, route.target))
         if atomic is None:
             raise CtlError(

@@ -574,7 +574,7 @@ def _is_busy(reply: Reply) -> bool:
 
 
 def _batches(keys: Iterable[SizedKey], in_doubt: set[SlotKey]) -> list[MigrateBatch]:
-    """A key in doubt goes alone, since MIGRATE replies OK if any of its keys still exists."""
+    """Groups keys for MIGRATE. A key in doubt goes alone, since the reply is OK if any key still exists."""
     batches: list[MigrateBatch] = []
     alone: list[MigrateBatch] = []
     for db, slot, key, size_bytes in keys:

@@ -52,7 +52,7 @@ Result = TypeVar("Result")
 
 
 class Publisher:
-    """A running autopilot's side: publishes its report, and tells whether it may act."""
+    """Publishes a running autopilot's report, and tells whether it may act."""
 
     def __init__(self, announcer: Announcer) -> None:
         self.who = _who()

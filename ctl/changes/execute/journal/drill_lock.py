@@ -29,14 +29,14 @@ _TOLERATED = (AUTOPILOT, "import")
 
 
 class DrillLock:
-    """A drill's side. It does without what the user may not announce or read."""
+    """Announces a drill and checks for other work, as far as the user's permissions allow."""
 
     def __init__(self, fleet: Fleet, announcer: Announcer) -> None:
         self._fleet, self._announcer = fleet, announcer
         self._own = Hold(LockOwner.me("drill").who, "a drill")
 
     async def take(self, snapshot: ClusterSnapshot) -> None:
-        """May be repeated. Raises LockedError."""
+        """Takes the lock; may be called again. Raises LockedError."""
         await self._announcer.announce(addresses(snapshot)[:FEW_NODES], encode(self._own))
         await _require_no_other(self._fleet, snapshot, self._own)
         try:

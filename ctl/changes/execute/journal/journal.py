@@ -89,7 +89,7 @@ def _can_write(directory: Path) -> bool:
 
 
 def _temporary_directory() -> Path | None:
-    """Creates it. None unless it is private: a journal may hold a password, and commands to run."""
+    """Creates a directory in TMPDIR. None unless it is private: journals hold passwords and commands."""
     directory = Path(os.environ.get("TMPDIR") or "/tmp") / f"shoal-{os.getuid()}"
     try:
         directory.mkdir(mode=0o700, exist_ok=True)
@@ -188,7 +188,7 @@ class Journal:
         self._write({"kind": "target", "id": node_id, "run_ids": list(run_ids)})
 
     def follow(self, leftovers: Leftovers) -> None:
-        """Records their changes from now on."""
+        """Records all further changes of `leftovers`."""
         leftovers.on_record = [self._write]
 
     def users(self, step: int, users: FormerUsers) -> None:
@@ -202,7 +202,7 @@ class Journal:
         self._write({"kind": "done", "step": step})
 
     def direction(self, direction: str) -> None:
-        """`resume` or `rollback`."""
+        """Records whether this run is a `resume` or a `rollback`."""
         self._write({"kind": "direction", "word": direction})
 
     def finish(self) -> None:

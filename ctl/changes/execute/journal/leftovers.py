@@ -22,7 +22,7 @@ class SlotKey(NamedTuple):
 
 
 class Leftovers:
-    """`clean` has the source's replication ID by slot. `on_record` gets each change, for a later `replay`."""
+    """Keys in doubt, and `clean` slots with their source's replication ID. `on_record` gets each change."""
 
     def __init__(self) -> None:
         self.clean: dict[int, str] = {}
@@ -30,7 +30,7 @@ class Leftovers:
         self.on_record: list[Callable[[dict[str, Any]], None]] = []
 
     def set_clean(self, slots: Iterable[int], replication_id: str) -> None:
-        """An empty ID revokes it."""
+        """Marks `slots` as free of leftovers; an empty ID removes the mark."""
         if changed := [slot for slot in slots if self.clean.get(slot, "") != replication_id]:
             self._record({"kind": "clean", "id": replication_id, "slots": changed})
 
@@ -41,7 +41,7 @@ class Leftovers:
         self._record_keys("settled", self.in_doubt.intersection(keys))
 
     def replay(self, record: Mapping[str, Any]) -> None:
-        """Ignores other kinds of record. Raises KeyError, TypeError, ValueError."""
+        """Applies a journal record, ignoring other kinds. Raises KeyError, TypeError, ValueError."""
         if record["kind"] == "clean":
             self.clean |= dict.fromkeys(record["slots"], record["id"])
         elif record["kind"] in ("doubt", "settled"):

@@ -254,7 +254,7 @@ class Lock:
         return found
 
     async def _take_again(self) -> bool:
-        """Returns whether it is known now who has the lock."""
+        """Tries to take the lock again; returns whether its holder is known now."""
         async with self._busy:
             try:
                 self._record(await self.take())

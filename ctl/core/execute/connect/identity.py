@@ -107,7 +107,7 @@ def _unless_among(expected: Expected, found: Sequence[str]) -> str:
 
 
 async def _unless_watched(peer: Peer, expected: Expected) -> str:
-    """A run ID changes with a restart, and sentinels take up to ten seconds to notice."""
+    """Describes a run ID mismatch, unless the sentinels are its clients: they notice a restart late."""
     if (info := await _ask_if_allowed(peer, "INFO", "server")) is None:
         return ""
     if mismatch := _unless_among(expected, [parse_info(info).get("run_id", "")]):
@@ -118,7 +118,7 @@ async def _unless_watched(peer: Peer, expected: Expected) -> str:
 
 
 async def _node_id(peer: Peer) -> str:
-    """The first of these commands that the user may run names the node. Raises ReplyError."""
+    """The node's ID, from CLUSTER MYID or, if that is denied, CLUSTER NODES. Raises ReplyError."""
     if (node_id := await _ask_if_allowed(peer, "CLUSTER", "MYID")) is not None:
         return node_id
     lines = (await _ask(peer, "CLUSTER", "NODES")).splitlines()

@@ -56,5 +56,5 @@ async def size_refusal(client: Client, command: Arguments) -> ReplyError | None:
 
 
 def _configured(reply: Reply, default: int) -> int:
-    """Hosted servers refuse CONFIG GET."""
+    """The number in a reply to CONFIG GET, or `default`: hosted servers refuse that command."""
     return int(reply[1]) if isinstance(reply, list) and reply and isinstance(reply[1], bytes) else default

@@ -28,7 +28,7 @@ bytes(4 * BATCH_BYTES)
 
 
 class KeyCommands(NamedTuple):
-    """`encode` gives `width` commands for the first key, then as many for the next, and so on."""
+    """The commands for a batch: `encode` gives `width` of them for each key in turn."""
 
     encode: Callable[[KeyBatch], bytearray]
     width: int = 1
@@ -44,7 +44,7 @@ Ask: TypeAlias = Callable[[KeyBatch, KeyCommands], Awaitable[Replies]]
 
 @cache
 def each_key(*lines: str) -> KeyCommands:
-    """Commands such as "MEMORY USAGE key SAMPLES 0"."""
+    """Builds the commands for each key from templates such as "MEMORY USAGE key SAMPLES 0"."""
     forms = [encode_command(line.split()).partition(b"$3\r\nkey\r\n")[::2] for line in lines]
     return KeyCommands(partial(around_keys, forms=forms), len(lines))
 
@@ -55,12 +55,12 @@ FULL_USAGE = each_key("MEMORY USAGE key SAMPLES 0")
 
 
 def dumps(*, absolute: bool) -> KeyCommands:
-    """PEXPIRETIME needs Redis 7.0. A reply of PTTL is slightly stale when it arrives."""
+    """DUMP and the expiry of each key: PEXPIRETIME (Redis 7.0) if `absolute`, else the less exact PTTL."""
     return each_key("DUMP key", "PEXPIRETIME key" if absolute else "PTTL key")
 
 
 async def exchange_for(client: Client, keys: KeyBatch, commands: KeyCommands, timeout_s: float) -> Replies:
-    """Raises LinkError."""
+    """Sends `commands` for all `keys` and returns the replies. Raises LinkError."""
     wait_s = await prepare_for(client, keys.largest_bytes, timeout_s)
     return await client.exchange_into(commands.encode(keys), Replies(commands.width * len(keys)), wait_s)
 
@@ -81,10 +81,10 @@ def in_database(keys: KeyBatch, db: int) -> KeyBatch:
 
 
 async def dump_batches(ask: Ask, keys: KeyBatch) -> list[KeyBatch]:
-    """A value above `BATCH_BYTES` is alone in its batch. Raises what `ask` does."""
+    """Measures the keys and splits them into batches of `BATCH_BYTES`, or of one key. Raises as `ask`."""
     return split_by_size(keys, await ask(keys, FULL_USAGE)) if keys else []
 
 
 def split_by_size(keys: KeyBatch, *usages: Replies) -> list[KeyBatch]:
-    """`usages` are the replies to MEMORY USAGE, from one or more servers."""
+    """Splits the keys by `usages`, the replies to MEMORY USAGE from one or more servers."""
     return compiled.split_by_size(keys, list(usages), BATCH_BYTES, _UNKNOWN_BYTES)

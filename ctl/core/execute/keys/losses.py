@@ -66,7 +66,7 @@ async def noting_losses(fleet: Fleet, nodes: Sequence[Address]) -> AsyncIterator
 
 
 def _has_left_history(before: Mapping[str, str], now: Mapping[str, str]) -> bool:
-    """A full sync replaces a replica's keys, and no counter shows that. A demoted primary may still need one.
+    """Whether a full sync may have replaced the node's keys, or is about to, as on a demoted primary.
 
     A primary's replication ID says nothing, since it changes with the backlog. A new second ID says that it
     has been a replica in between.

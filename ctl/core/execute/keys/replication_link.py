@@ -160,7 +160,7 @@ async def open_link(
 
 
 async def _replication_info(client: Client) -> dict[str, str]:
-    """Empty if the node refuses INFO."""
+    """The fields of INFO replication; empty if the node refuses it."""
     [reply] = await client.pipeline([("INFO", "replication")])
     return parse_info(reply.decode(errors="replace")) if isinstance(reply, bytes) else {}
 

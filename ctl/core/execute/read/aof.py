@@ -38,7 +38,7 @@ async def await_aof(
     is_new: bool = False,
     aof: Path | None = None,
 ) -> None:
-    """Raises NoAofError if the rewrite fails. With `is_new`, an AOF that the node has may be outdated.
+    """Waits for the node's AOF; raises NoAofError if that fails. With `is_new`, its AOF may be outdated.
 
     `aof` is the folder that a local node would start from.
     """

@@ -132,7 +132,7 @@ async def _explore(
     asked: dict[Address, set[Expected | None]] = {}
 
     def is_open(address: Address) -> bool:
-        """A node that was refused may be another member, which has taken over the address."""
+        """Whether to ask there: for the first time, or again for a member that took over the address."""
         is_refused = unreachable.get(address, "").startswith(OTHER_NODE)
         return address not in asked or (is_refused and address.expected not in asked[address])
 

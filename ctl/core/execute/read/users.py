@@ -74,7 +74,7 @@ async def take_users(fleet: Fleet, node: Address, names: Sequence[str]) -> None:
 
 
 async def delete_users(fleet: Fleet, node: Address, names: Sequence[str]) -> None:
-    """Leaves the node's files alone. Raises CtlError."""
+    """Deletes these users from the node, but not from its files. Raises CtlError."""
     if not names:
         return
     try:
@@ -105,7 +105,7 @@ async def save(fleet: Fleet, node: Address, aof: Path | None = None) -> None:
 
 
 async def rewrite_config(fleet: Fleet, node: Address, aof: Path | None = None, *, server: str) -> None:
-    """Some servers would save import-mode, a temporary state, so a transaction hides it.
+    """Runs CONFIG REWRITE, with import-mode off meanwhile on servers that would save that temporary state.
 
     Raises ReplyError, LinkError and CtlError.
     """
