@@ -791,3 +791,14 @@ def owners(snapshot: ClusterSnapshot) -> dict[str, SlotSet]:
             owned[member.node_id] = slots
             taken |= slots
     return owned
+
+
+def role_of(snapshot: ClusterSnapshot, member: Member) -> str:
+    return "witness" if member in snapshot.witnesses else "primary" if member.is_primary else "replica"
+
+
+@lru_cache(maxsize=1024)
+def slots_of(text: str) -> SlotSet:
+    """Parses `0-5460,6000` or `0-5460 6000`. Raises ValueError."""
+    pairs = (part.partition("-") for part in text.replace(",", " ").split())
+    return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.restore import CHOOSE_DATABASE, DatabaseMap, Existing, RestorePlan, at_risk, check_target
 from ctl.backup.plan.selection import KeySelection
 from ctl.core.plan.engines import HIDES_VECTORS, is_since
@@ -14,7 +13,7 @@ from ctl.core.plan.optional_types import left_out
 from ctl.core.plan.steps import PlanError
 from ctl.health.plan.findings.finding import count
 from ctl.slots.plan.capacity import full_cache_risks
-from ctl.snapshot import ClusterSnapshot, server_name
+from ctl.snapshot import ClusterSnapshot, server_name, slots_of
 from ctl.sources.plan.origin import STALE, DataSource
 from gossip.slots import SlotSet
 

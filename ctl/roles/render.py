@@ -6,9 +6,9 @@ from rich.console import Console
 from rich.text import Text
 
 from ctl.core.render.cluster import print_fitting
-from ctl.core.render.formatting import plural, role_of, state_of
+from ctl.core.render.formatting import plural, state_of
 from ctl.membership.plan.placement import Location
-from ctl.snapshot import ClusterSnapshot, majority_of
+from ctl.snapshot import ClusterSnapshot, majority_of, role_of
 
 
 def print_voters(console: Console, snapshot: ClusterSnapshot) -> None:

@@ -18,12 +18,13 @@ from rich.table import Table
 from rich.text import Text
 
 from ctl.core.render import json_output
-from ctl.core.render.cluster import STYLES, summary
-from ctl.core.render.formatting import health, memory, plural, primary_of, role_of, state_of, urgency
+from ctl.core.render.cluster import style_of, summary
+from ctl.core.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.core.render.json_output import Json
 from ctl.health.plan.check import condition
-from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
+from ctl.snapshot import ClusterSnapshot, Member, lag_bytes, role_of
 from ctl.watch.plan.events import ClusterEvent, OpenMove, Sample, ops_per_s
+from ctl.watch.plan.metrics import info_number
 from gossip.slots import SLOT_COUNT
 
 LETTERS = string.ascii_uppercase + string.ascii_lowercase + string.digits
@@ -112,8 +113,8 @@ def _totals(before: Sample | None, now: Sample, interval_s: float) -> Text:
     rates = [rate for member in members if (rate := ops_per_s(before, now, member)) is not None]
     parts = [
         f"{sum(rates):,.0f} ops/s" if rates else "… ops/s",
-        f"{memory(sum(_number(member, 'used_memory') or 0 for member in members))} memory",
-        plural(sum(_number(member, "connected_clients") or 0 for member in members), "client"),
+        f"{memory(sum(info_number(member, 'used_memory') or 0 for member in members))} memory",
+        plural(sum(info_number(member, "connected_clients") or 0 for member in members), "client"),
         plural(sum(m.view.key_count for m in members if m.view and m.is_primary), "key"),
     ]
     return Text(" · ".join(parts)).append(
@@ -204,7 +205,7 @@ def _cells(before: Sample | None, now: Sample, member: Member, letters: dict[str
     rate = ops_per_s(before, now, member)
     lag = None if member.is_primary else lag_bytes(now.snapshot, member)
     asked = member.view is not None and not now.silent
-    clients = _number(member, "connected_clients")
+    clients = info_number(member, "connected_clients")
     letter = letters.get(member.node_id, "")
     return {
         "": Text(letter, style=f"bold {_colour(letters, member)}" if letter else ""),
@@ -213,10 +214,10 @@ def _cells(before: Sample | None, now: Sample, member: Member, letters: dict[str
         "Replica of": Text(primary_of(now.snapshot, member)),
         "Slots": Text(f"{len(member.line.slots):,}" if member.line.slots else ""),
         "Ops/s": Text(f"{rate:,.0f}" if rate is not None else ""),
-        "Memory": Text(memory(_number(member, "used_memory")) if asked else ""),
+        "Memory": Text(memory(info_number(member, "used_memory")) if asked else ""),
         "Clients": Text(f"{clients:,}" if asked and clients is not None else ""),
         "Lag": Text(memory(lag) if lag else "0" if lag == 0 else ""),
-        "State": Text("?", style="red") if now.silent else Text(_state(member), style=_style(member)),
+        "State": Text("?", style="red") if now.silent else Text(_state(member), style=style_of(member)),
         "Epoch": Text(str(member.line.config_epoch)),
         "Server": Text(member.server),
     }
@@ -224,16 +225,6 @@ def _cells(before: Sample | None, now: Sample, member: Member, letters: dict[str
 
 def _state(member: Member) -> str:
     return "ok" if member.is_well else state_of(member)
-
-
-def _style(member: Member) -> str:
-    label = health(member)
-    return "yellow" if label == "ok" and member.impairment else STYLES[label]
-
-
-def _number(member: Member, field: str) -> int | None:
-    text = member.view.info.get(field, "") if member.view else ""
-    return int(text) if text.isdecimal() else None
 
 
 def _event(at_s: float, each: ClusterEvent) -> Text:
@@ -263,7 +254,7 @@ def document(before: Sample | None, now: Sample, happened: Sequence[ClusterEvent
             {
                 **json_output.member(member),
                 "ops_per_s": round(rate, 1) if rate is not None else None,
-                "clients": _number(member, "connected_clients"),
+                "clients": info_number(member, "connected_clients"),
                 "lag_bytes": None if member.is_primary else lag_bytes(now.snapshot, member),
             }
         )

@@ -50,7 +50,6 @@ from ctl.backup.plan.backup import (
     Manifest,
     OwnedKeyFilter,
     TransferProgress,
-    slots_of,
 )
 from ctl.backup.plan.restore import RestoreSource, SourceFile
 from ctl.backup.plan.selection import KeySelection
@@ -59,6 +58,7 @@ from ctl.core.execute.keys.rdb import kind_in
 from ctl.core.plan.engines import HIDES_VECTORS, is_since
 from ctl.core.plan.optional_types import command_for
 from ctl.errors import CtlError
+from ctl.snapshot import slots_of
 from ctl.text import count, name_of
 from node.base.free_memory import free_bytes
 from node.formats.batches.keys import positions

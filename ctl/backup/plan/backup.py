@@ -14,13 +14,13 @@ import json
 import statistics
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
-from functools import lru_cache
 from typing import Any, Protocol, TypeAlias
 
+from ctl.changes.plan.change_file import checksum_of
 from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.errors import CtlError
 from ctl.health.plan.findings.streams import has_skipped
-from ctl.snapshot import Address, ClusterSnapshot, Member
+from ctl.snapshot import Address, ClusterSnapshot, Member, slots_of
 from ctl.text import slots_named
 from gossip.slots import SLOT_COUNT, SlotSet, slot_in
 
@@ -271,13 +271,6 @@ def cluster_of(snapshot: ClusterSnapshot) -> str:
     return hashlib.sha256("".join(ids).encode()).hexdigest()[:16]
 
 
-@lru_cache(maxsize=1024)
-def slots_of(text: str) -> SlotSet:
-    """Parses `0-5460,6000`. Raises ValueError."""
-    pairs = (part.partition("-") for part in text.split(",") if part)
-    return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
-
-
 class Keys(Protocol):
     """A batch of keys: see `node.formats.batches.keys`."""
 
@@ -367,9 +360,3 @@ def from_json(text: str) -> Manifest:
         return Manifest(**{**known, "shards": shards, "notes": notes, "nodes": nodes})
     except (KeyError, TypeError, ValueError) as error:
         raise BackupError(f"{MANIFEST} has missing or invalid fields ({error})", DAMAGED) from error
-
-
-def checksum_of(document: Json) -> str:
-    body = {name: value for name, value in document.items() if name != "checksum"}
-    text = json.dumps(body, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
-    return hashlib.sha256(text.encode()).hexdigest()

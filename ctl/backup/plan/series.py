@@ -28,9 +28,10 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ctl.backup.plan.backup import BackupError, Manifest, ShardFile, slots_of
+from ctl.backup.plan.backup import BackupError, Manifest, ShardFile
 from ctl.errors import CtlError
 from ctl.pin import is_related
+from ctl.snapshot import slots_of
 from ctl.text import count
 from gossip.slots import SlotSet
 

@@ -61,10 +61,10 @@ def to_json(change: Change) -> dict[str, Json]:
         document["voters"] = list(change.roster.voters)
     if not change.atomic:
         document["atomic"] = False
-    return {**document, "checksum": _checksum(document)}
+    return {**document, "checksum": checksum_of(document)}
 
 
-def _checksum(document: Mapping[str, Json]) -> str:
+def checksum_of(document: Mapping[str, Json]) -> str:
     body = {name: value for name, value in document.items() if name != "checksum"}
     text = json.dumps(body, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return hashlib.sha256(text.encode()).hexdigest()
@@ -106,7 +106,7 @@ def change_of(document: object) -> Change:
             f"the plan has format {document['format']!r}, but this ctl reads format {FORMAT}",
             "Run it with the ctl that made it, or make a new one.",
         )
-    if document.get("checksum") != _checksum(document):
+    if document.get("checksum") != checksum_of(document):
         raise damaged("its checksum does not match")
     try:
         seats = [

@@ -11,11 +11,11 @@ from rich.table import Table
 from rich.text import Text
 
 from ctl.core.plan.proxy import proxy_urls
-from ctl.core.render.formatting import health, memory, plural, primary_of, role_of, state_of, urgency
+from ctl.core.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.health.plan.check import Condition, condition, condition_by, lasting
 from ctl.health.plan.findings.finding import Finding
 from ctl.membership.plan.placement import Location
-from ctl.snapshot import ClusterSnapshot, Member, NodeView
+from ctl.snapshot import ClusterSnapshot, Member, NodeView, role_of
 from ctl.text import listed, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
 
@@ -157,7 +157,7 @@ def _status_row(snapshot: ClusterSnapshot, member: Member) -> list[Text]:
         _role(snapshot, member),
         _slots(member.line.slots),
         Text(primary_of(snapshot, member)),
-        Text(state_of(member), style=_style(member)),
+        Text(state_of(member), style=style_of(member)),
         Text(f"{view.key_count:,}" if view else ""),
         Text(memory(int(view.info.get("used_memory", "0"))) if view else ""),
     ]
@@ -179,7 +179,7 @@ def _node_row(snapshot: ClusterSnapshot, member: Member, id_length: int) -> list
         _role(snapshot, member),
         _slots(member.line.slots),
         Text(str(member.line.config_epoch)),
-        Text(state_of(member), style=_style(member)),
+        Text(state_of(member), style=style_of(member)),
         Text(member.view.info.get("process_id", "") if member.view else ""),
         Text(member.server),
     ]
@@ -256,6 +256,6 @@ def _slots(slots: SlotSet) -> Text:
     return Text(shortened(slots, limit=4))
 
 
-def _style(member: Member) -> str:
+def style_of(member: Member) -> str:
     label = health(member)
     return "yellow" if label == "ok" and member.impairment else STYLES[label]

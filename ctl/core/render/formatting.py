@@ -66,7 +66,3 @@ def rate(size_bytes: int, took_s: float) -> str:
 def write_outcome(errors: tuple[str, ...]) -> str:
     """What happened to writes during an interruption, given the errors that a writer got."""
     return f"were refused ({', '.join(errors)})" if errors else "waited"
-
-
-def role_of(snapshot: ClusterSnapshot, member: Member) -> str:
-    return "witness" if member in snapshot.witnesses else "primary" if member.is_primary else "replica"

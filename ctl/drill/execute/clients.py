@@ -256,7 +256,7 @@ class Workload:
             await links.aclose()
 
     async def _one_write(self, links: RoutingClient, key: str, number: int) -> Write:
-        sent_ms = trio.current_time() * 1000
+        sent_ms = now_ms()
         outcome, replaced, node = WriteOutcome.OK, None, ""
         try:
             value = f"{self.run_id}:{number}"
@@ -266,16 +266,16 @@ class Workload:
         except RequestError as failed:
             outcome = WriteOutcome.UNKNOWN if failed.sent else WriteOutcome.REFUSED
             self._record_error(failed)
-        return Write(key, number, sent_ms, trio.current_time() * 1000, outcome, replaced, node)
+        return Write(key, number, sent_ms, now_ms(), outcome, replaced, node)
 
     async def _read(self, group: ClientGroup, keys: Sequence[str]) -> None:
         links = RoutingClient(group)
         try:
             while not self._stopped.is_set():
-                key, sent_ms = random.choice(keys), trio.current_time() * 1000
+                key, sent_ms = random.choice(keys), now_ms()
                 try:
                     reply, owner = await links.call(key_slot(key.encode()), "GET", key)
-                    done_ms = trio.current_time() * 1000
+                    done_ms = now_ms()
                     found = self.number_of(reply)
                     self.records.add(Read(key, sent_ms, done_ms, found, str(owner)))
                 except RequestError as failed:
@@ -286,7 +286,7 @@ class Workload:
             await links.aclose()
 
     def _record_error(self, failed: RequestError) -> None:
-        self.records.add(ClientError(trio.current_time() * 1000, failed.kind, failed.text))
+        self.records.add(ClientError(now_ms(), failed.kind, failed.text))
 
     def number_of(self, reply: Reply) -> int | None:
         """The number in a value; None if there is no value, FOREIGN if the value is not from this run."""
@@ -336,3 +336,7 @@ class Workload:
                 return
             except RequestError:
                 await group.learn()
+
+
+def now_ms() -> float:
+    return trio.current_time() * 1000

@@ -26,6 +26,7 @@ from ctl.changes.plan.autopilot_status import AutopilotStatus
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.gather import gather, pause_after
 from ctl.core.plan.steps import Note, OnEvent, Waiting
+from ctl.drill.execute.clients import now_ms
 from ctl.drill.plan.drill import Drill
 from ctl.drill.plan.records import DrillRecords, NodeDestroyed, RedundancyRestored, VerdictNote
 from ctl.drill.plan.redundancy import (
@@ -34,7 +35,6 @@ from ctl.drill.plan.redundancy import (
     lagging,
     missing_redundancy,
     require_expendable,
-    role_of,
     unsettled,
 )
 from ctl.drill.plan.timeline import TimelineEvent
@@ -45,7 +45,7 @@ from ctl.local.execute.kept_files import move_kept_copies
 from ctl.local.execute.node_files import remove_tree
 from ctl.local.execute.processes import send_signal
 from ctl.restarts.execute.restart import local_node, run_command
-from ctl.snapshot import Member
+from ctl.snapshot import Member, role_of
 
 LOOK_EVERY_S = 0.1
 PATIENCE_S = 1.0
@@ -180,7 +180,7 @@ class NodeReplacement:
             if (member := before.member(victim.node_id)) is None:
                 raise CtlError(f"{victim.name} has left the cluster")
             require_expendable(before, member)
-            self.unreplaced, at_ms = member, _now_ms()
+            self.unreplaced, at_ms = member, now_ms()
             await self._destroyer.destroy(member)
             self._records.add(NodeDestroyed(member.name, role_of(before, member), at_ms))
             self._destroyed.add(member.node_id)
@@ -188,7 +188,7 @@ class NodeReplacement:
         await self._wait(settled=False)
         self.unreplaced = None
         new = tuple(each.name for each in self._snapshot.members if each.node_id not in before.identities)
-        self._records.add(RedundancyRestored(new, _now_ms()))
+        self._records.add(RedundancyRestored(new, now_ms()))
         self._on_event(Note(f"{member.name} is replaced ({len(self._destroyed)} of {len(self._victims)})"))
 
     async def _provide_spare(self, member: Member) -> None:
@@ -248,9 +248,5 @@ class NodeReplacement:
         for action in status.actions:
             text = f"{action.title} failed: {action.error}" if action.error else action.title
             if (action.at_s, text) not in self._actions and self._destroyed:
-                self._records.add(TimelineEvent(_now_ms(), "autopilot", "step", text, "poll"))
+                self._records.add(TimelineEvent(now_ms(), "autopilot", "step", text, "poll"))
             self._actions.add((action.at_s, text))
-
-
-def _now_ms() -> float:
-    return trio.current_time() * 1000

@@ -31,7 +31,7 @@ from ctl.core.execute.read.full_disks import require_surviving_copies
 from ctl.core.execute.read.gather import gather
 from ctl.core.execute.read.settings import readable_settings
 from ctl.core.plan.steps import Event, Note, OnEvent, StageDone, StageStarted, Waiting
-from ctl.drill.execute.clients import ClientGroup, ShardSlots, Workload
+from ctl.drill.execute.clients import ClientGroup, ShardSlots, Workload, now_ms
 from ctl.drill.execute.discovery import Discovery, nodes_guide, sentinels_guide
 from ctl.drill.execute.faults import Fault, fault_for
 from ctl.drill.execute.history_file import HistoryFile
@@ -356,7 +356,7 @@ class DrillRunner:
 
     async def _heal(self) -> None:
         if not self._drill.outline.is_rolling:
-            self._records.add(TimelineEvent(_now_ms(), "", "step", "healing starts", "ctl"))
+            self._records.add(TimelineEvent(now_ms(), "", "step", "healing starts", "ctl"))
         for group in self._groups:
             group.cut = frozenset()
         if self._drill.kind == "kill":
@@ -443,7 +443,7 @@ class DrillRunner:
             while not self._workload.stopped and not clients.cancel_called:
                 now = await sampler.sample()
                 for each in events(before, now) if before is not None else ():
-                    mark = mark_of(each, self._names, _now_ms())
+                    mark = mark_of(each, self._names, now_ms())
                     if self._logs is None or mark.kind == "pfail":
                         self._records.add(mark)
                 before = now
@@ -461,7 +461,7 @@ class DrillRunner:
                     seen, _ = await party.look_at_sentinels()
                 except CtlError:
                     seen = known  # nobody answered this time
-                at_ms = _now_ms()
+                at_ms = now_ms()
                 for mark in sentinel_marks(known, seen):
                     self._records.add(replace(mark, at_ms=at_ms))
                 known = seen
@@ -511,15 +511,11 @@ class DrillRunner:
             group.use_seeds(member.address for member in members if member.address)
 
     def _record_step(self, node: str, text: str) -> None:
-        self._records.add(TimelineEvent(_now_ms(), node, "step", text, "ctl"))
+        self._records.add(TimelineEvent(now_ms(), node, "step", text, "ctl"))
         self._on_event(Waiting(text))
 
     def _reach(self, stage: Stage) -> None:
-        self._records.add(StageReached(stage, _now_ms()))
-
-
-def _now_ms() -> float:
-    return trio.current_time() * 1000
+        self._records.add(StageReached(stage, now_ms()))
 
 
 def _groups(drill: Drill) -> list[str]:

@@ -13,7 +13,7 @@ from typing import Literal
 from ctl.autopilot.plan.spec import Spec
 from ctl.changes.plan.only_copy import may_have_data_file
 from ctl.core.plan.steps import PlanError
-from ctl.drill.plan.redundancy import Shape, require_expendable, role_of
+from ctl.drill.plan.redundancy import Shape, require_expendable
 from ctl.errors import UsageError
 from ctl.health.plan.findings.finding import names
 from ctl.node_names import split_names
@@ -27,7 +27,7 @@ from ctl.restarts.plan.rolling import (
 )
 from ctl.roles.plan.durable import is_durable
 from ctl.roles.plan.failover import find_one
-from ctl.snapshot import FEW_NODES, ClusterSnapshot, Member
+from ctl.snapshot import FEW_NODES, ClusterSnapshot, Member, role_of
 from ctl.text import count, listed
 
 Kind = Literal["kill", "pause", "partition", "restart-rolling", "replace-nodes", "slow-disk"]

@@ -39,10 +39,6 @@ class Shape:
         return ", ".join(parts)
 
 
-def role_of(snapshot: ClusterSnapshot, member: Member) -> str:
-    return "witness" if member in snapshot.witnesses else "primary" if member.is_primary else "replica"
-
-
 def require_expendable(snapshot: ClusterSnapshot, member: Member) -> None:
     """Raises PlanError if the loss of this node would cost data, or need an operator."""
     replicas = snapshot.replicas_of(member.node_id)

@@ -15,7 +15,7 @@ from ctl.health.plan.findings.slots import AWAIT_HANDOVER, lone_node_advice
 from ctl.inspection import Inspection
 from ctl.roles.plan.failover import find_one
 from ctl.slots.plan.unsharded import databases_in
-from ctl.snapshot import ClusterSnapshot, Member, lag_bytes
+from ctl.snapshot import ClusterSnapshot, Member, lag_bytes, slots_of
 from ctl.text import name_of
 from gossip.slots import SLOT_COUNT, SlotSet, crc16, database_slot, key_slot, slot_in
 
@@ -280,7 +280,7 @@ def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> l
         )
     for view in snapshot.views:
         for job in inspection.facts_of(view).migrations or ():
-            if not job.ended and slot in _ranges(job.slots):
+            if not job.ended and slot in slots_of(job.slots):
                 text = (
                     f"An atomic migration of it to {_name(snapshot, job.target_id)} is in state {job.state}."
                 )
@@ -289,11 +289,6 @@ def _openness(inspection: Inspection, slot: int, counts: Mapping[str, int]) -> l
         text = "Its handover is undecided, so requests for it wait."
         statements.append(Statement(text, (AWAIT_HANDOVER,), "bad"))
     return statements or [Statement("It is not being moved.")]
-
-
-def _ranges(text: str) -> SlotSet:
-    pairs = (part.partition("-") for part in text.split())
-    return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
 def _keys(inspection: Inspection, counts: Mapping[str, int]) -> list[Statement]:

@@ -20,11 +20,10 @@ from ctl.slots.execute.atomic_move import (
     MigrationJob,
     fields_of,
     knows_atomic,
-    slots_of,
     with_cause,
 )
 from ctl.slots.execute.slot_move import MoveRoute
-from ctl.snapshot import Address
+from ctl.snapshot import Address, slots_of
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, ReplyError
 

@@ -25,7 +25,7 @@ from ctl.core.execute.read.memory import memory_remedy
 from ctl.errors import CtlError, UnreachableError
 from ctl.inspection import parse_map, text_of
 from ctl.slots.execute.slot_move import MovedKeys, MoveRoute, agreed
-from ctl.snapshot import Address
+from ctl.snapshot import Address, slots_of
 from ctl.text import slots_named
 from gossip.slots import SlotSet
 from node.resp.client import LinkError, Reply, ReplyError
@@ -136,12 +136,6 @@ def fields_of(entry: Reply) -> dict[str, str]:
     """Turns a flat list of names and values into a dict."""
     assert isinstance(entry, list), entry
     return {name: text_of(value) for name, value in parse_map(entry).items()}
-
-
-def slots_of(text: str) -> SlotSet:
-    """Parses text such as `0-5 7`."""
-    pairs = (part.partition("-") for part in text.split())
-    return SlotSet.from_ranges([(int(first), int(last or first)) for first, _, last in pairs])
 
 
 def _job(fields: dict[str, str]) -> MigrationJob:

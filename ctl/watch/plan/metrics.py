@@ -78,15 +78,15 @@ def figures(before: Sample | None, now: Sample, member: Member) -> NodeMetrics:
     """The figures for `member` between the two samples."""
     if member.view is None or not member.view.info or now.silent:
         return NodeMetrics()
-    memory = _number(member, "used_memory")
-    limit = _number(member, "maxmemory") or None
-    saved = _number(member, "compression_saved_bytes") or None
+    memory = info_number(member, "used_memory")
+    limit = info_number(member, "maxmemory") or None
+    saved = info_number(member, "compression_saved_bytes") or None
     rate = ops_per_s(before, now, member)
     earlier = before.snapshot.member(member.node_id) if before else None
     if before is None or earlier is None or rate is None:
         return NodeMetrics(memory_bytes=memory, memory_max_bytes=limit, compression_saved_bytes=saved)
     hits, misses, evicted = (
-        max(0, (_number(member, name) or 0) - (_number(earlier, name) or 0))
+        max(0, (info_number(member, name) or 0) - (info_number(earlier, name) or 0))
         for name in ("keyspace_hits", "keyspace_misses", "evicted_keys")
     )
     elapsed_s = now.clock_s - before.clock_s
@@ -112,6 +112,6 @@ def _between(before: Mapping[int, int] | None, now: Mapping[int, int] | None) ->
     return calls if all(number >= 0 for number in calls.values()) else None
 
 
-def _number(member: Member, field: str) -> int | None:
+def info_number(member: Member, field: str) -> int | None:
     text = member.view.info.get(field, "") if member.view else ""
     return int(text) if text.isdecimal() else None

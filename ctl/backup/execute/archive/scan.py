@@ -18,8 +18,9 @@ from ctl.backup.plan.archive.index import Period
 from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand, StreamMap
 from ctl.backup.plan.archive.records import Checkpoint, Chunk, Position, Record, ShardState
 from ctl.backup.plan.archive.segment import DAMAGED
-from ctl.backup.plan.backup import BackupError, ShardFile, slots_of
+from ctl.backup.plan.backup import BackupError, ShardFile
 from ctl.backup.plan.stream import Argv, database
+from ctl.snapshot import slots_of
 from node.formats.stream_marks import FLUSHED_SLOT
 from node.resp.request import RequestParser
 

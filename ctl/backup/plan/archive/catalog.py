@@ -18,7 +18,8 @@ from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, Period,
 from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint
 from ctl.backup.plan.archive.segment import FORMAT, KIND, NewerFormatError, checkpoint_of, segment_name
-from ctl.backup.plan.backup import BackupError, Json, checksum_of
+from ctl.backup.plan.backup import BackupError, Json
+from ctl.changes.plan.change_file import checksum_of
 
 INDEX = "index.json"
 SPARE_INDEX = "index-spare.json"

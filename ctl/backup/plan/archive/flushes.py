@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from ctl.backup.plan.archive.intervals import Interval, LoggedCommand
 from ctl.backup.plan.archive.records import Checkpoint, Position
-from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.stream import FLUSHING, database
+from ctl.snapshot import slots_of
 from gossip.slots import SlotSet
 
 GROUP_WITHIN_MS = 60_000

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from ctl.backup.plan.archive.flushes import flushed_databases, flushed_slots, slot_ranges
 from ctl.backup.plan.archive.intervals import KEYLESS, Interval, LoggedCommand
 from ctl.backup.plan.archive.records import Checkpoint
-from ctl.backup.plan.backup import slots_of
 from ctl.backup.plan.stream import FLUSHING, SLOT_DELETING, Argv, databases
+from ctl.snapshot import slots_of
 from gossip.slots import SlotSet
 
 _DELETING = frozenset({b"del", b"unlink"})
@@ -146,5 +146,5 @@ def _import_mark(argv: Argv) -> tuple[bytes, SlotSet]:
         case [b"SYNCSLOTS", b"CONF", b"ASM-TASK", task]:  # Redis 8
             name, _, _, operation, state, ranges = task.split(b":")[:6]
             is_running = operation == b"import" and state not in (b"completed", b"failed", b"canceled")
-            return name, slots_of(ranges.decode().replace(" ", ",") if is_running else "")
+            return name, slots_of(ranges.decode() if is_running else "")
     return b"", SlotSet()

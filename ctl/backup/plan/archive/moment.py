@@ -13,8 +13,9 @@ from ctl.backup.plan.archive.flushes import GROUP_WITHIN_MS, Flush
 from ctl.backup.plan.archive.index import GAP_MS, ArchiveIndex
 from ctl.backup.plan.archive.records import Checkpoint, ShardState
 from ctl.backup.plan.archive.times import WRONG_CLOCK, TimeRange, format_time, gaps_in, restorable_range
-from ctl.backup.plan.backup import CLOCK_OF, Manifest, slots_of, slots_text
+from ctl.backup.plan.backup import CLOCK_OF, Manifest, slots_text
 from ctl.errors import CtlError
+from ctl.snapshot import slots_of
 from ctl.text import count, listed, span
 from gossip.slots import SlotSet
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 from ctl.core.execute.connect.fleet import Fleet, concurrently
 from ctl.snapshot import Address, parse_info
@@ -45,3 +46,11 @@ async def read_info(fleet: Fleet, node: Address) -> Mapping[str, str]:
     """All sections of INFO; empty if the node does not answer."""
     [answer] = await call_each(fleet, [node], ("INFO", "all"))
     return parse_info(answer.reply.decode(errors="replace")) if isinstance(answer.reply, bytes) else {}
+
+
+def checked(replies: list[Any]) -> list[Any]:
+    """Raises the first error among `replies`."""
+    for reply in replies:
+        if isinstance(reply, ReplyError):
+            raise reply
+    return replies

@@ -16,10 +16,11 @@ from functools import partial
 
 import trio
 
+from ctl.core.execute.connect.call import checked
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently, primary_exception
 from ctl.inspection import text_of
 from ctl.snapshot import Address
-from node.resp.client import LinkError, Reply, ReplyError
+from node.resp.client import LinkError, ReplyError
 
 RENEW_EVERY_S = 2.0
 LEASE_S = 30
@@ -75,13 +76,13 @@ class Announcer:
 
     async def _renew_at(self, node: Address) -> None:
         naming = [("CLIENT", "SETNAME", f"{self._topic}:{self._text}"), ("CLIENT", "ID")]
-        _, client_id = _checked(await self._fleet.pipeline(node, naming))
+        _, client_id = checked(await self._fleet.pipeline(node, naming))
         channel = f"{self._topic}:{client_id!r}"
         if not await _has_subscriber(self._fleet, node, channel):
             former = await self._fleet.client(node, SUBSCRIBER_LANE)
             await former.aclose()  # it may be broken, or point to an earlier connection
             subscribing = [("SUBSCRIBE", channel), ("SUBSCRIBE", self._topic)]
-            _checked(await self._fleet.pipeline(node, subscribing, lane=SUBSCRIBER_LANE))
+            checked(await self._fleet.pipeline(node, subscribing, lane=SUBSCRIBER_LANE))
 
 
 @asynccontextmanager
@@ -113,10 +114,3 @@ async def announcements_at(fleet: Fleet, node: Address, topic: str) -> list[str]
 
 async def _has_subscriber(fleet: Fleet, node: Address, channel: str) -> bool:
     return await fleet.call(node, "PUBSUB", "NUMSUB", channel) != [channel.encode(), 0]
-
-
-def _checked(replies: list[Reply]) -> list[Reply]:
-    for reply in replies:
-        if isinstance(reply, ReplyError):
-            raise reply
-    return replies

@@ -80,14 +80,6 @@ class BoundedConnection:
         return kept if len(kept) == size_bytes else Truncated.of(kept, size_bytes)
 
 
-def checked(replies: list[Any]) -> list[Any]:
-    """Raises the first error among `replies`."""
-    for reply in replies:
-        if isinstance(reply, ReplyError):
-            raise reply
-    return replies
-
-
 def optional(reply: Any) -> Any:
     """None for an error: the server lacks the command, or the user may not run it."""
     return None if isinstance(reply, ReplyError) else reply

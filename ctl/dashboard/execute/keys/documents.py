@@ -6,7 +6,8 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from ctl.dashboard.execute.keys.connection import checked, optional, pairs
+from ctl.core.execute.connect.call import checked
+from ctl.dashboard.execute.keys.connection import optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey
 from ctl.dashboard.plan.key_edits import require_one_place
 from ctl.dashboard.plan.notation import NAME_BYTES, VALUE_BYTES, Truncated, escape, parse_number, unescape

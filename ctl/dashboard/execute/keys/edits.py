@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ctl.core.execute.connect.call import checked
 from ctl.core.execute.connect.redirects import REDIRECTS
-from ctl.dashboard.execute.keys.connection import checked
 from ctl.dashboard.execute.keys.session import RoutedKey
 from ctl.dashboard.execute.keys.summaries import facts_of
 from ctl.dashboard.plan.key_edits import SERIES, Command, Edit, command_line, commands_of, element_commands

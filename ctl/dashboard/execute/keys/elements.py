@@ -10,8 +10,9 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias
 
+from ctl.core.execute.connect.call import checked
 from ctl.core.execute.read.inspection import LINKS
-from ctl.dashboard.execute.keys.connection import checked, optional, pairs
+from ctl.dashboard.execute.keys.connection import optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey
 from ctl.dashboard.execute.keys.summaries import facts_of
 from ctl.dashboard.execute.keys.without_info import run_id_from

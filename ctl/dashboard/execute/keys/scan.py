@@ -12,11 +12,12 @@ from typing import Any
 
 import trio
 
+from ctl.core.execute.connect.call import checked
 from ctl.core.execute.connect.redirects import parse_redirect, send
 from ctl.core.execute.keys.scan import Cursor, Scan
 from ctl.core.execute.read.gather import ask
 from ctl.core.execute.read.inspection import LINKS
-from ctl.dashboard.execute.keys.connection import checked, optional, pairs
+from ctl.dashboard.execute.keys.connection import optional, pairs
 from ctl.dashboard.execute.keys.session import RoutedKey, Session
 from ctl.dashboard.execute.keys.without_info import run_id_from
 from ctl.dashboard.plan.notation import NAME_BYTES, Search, Truncated, escape, size_of

@@ -10,10 +10,11 @@ from typing import Any
 
 import trio
 
+from ctl.core.execute.connect.call import checked
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.connect.redirects import REDIRECTS, NotServedError, RetryPolicy, route, send
 from ctl.core.execute.read.gather import gather
-from ctl.dashboard.execute.keys.connection import BoundedConnection, checked
+from ctl.dashboard.execute.keys.connection import BoundedConnection
 from ctl.dashboard.execute.keys.without_info import with_databases
 from ctl.dashboard.plan.key_edits import Command
 from ctl.errors import CtlError, UnreachableError

@@ -7,8 +7,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 
+from ctl.core.execute.connect.call import checked
 from ctl.dashboard.execute.keys import elements, summaries
-from ctl.dashboard.execute.keys.connection import checked, optional
+from ctl.dashboard.execute.keys.connection import optional
 from ctl.dashboard.execute.keys.documents import read_document
 from ctl.dashboard.execute.keys.series import read_series
 from ctl.dashboard.execute.keys.session import RoutedKey

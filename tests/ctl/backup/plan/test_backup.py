@@ -17,7 +17,6 @@ from ctl.backup.plan.backup import (
     changed,
     choose_sources,
     from_json,
-    slots_of,
     slots_text,
     to_json,
 )
@@ -25,6 +24,7 @@ from ctl.backup.plan.restore import CONFLICTS_KEPT, DatabaseMap, RestoreResult, 
 from ctl.backup.plan.selection import EVERYTHING
 from ctl.backup.render.report import outcome_document, written_again
 from ctl.core.plan.steps import PlanError
+from ctl.snapshot import slots_of
 from gossip.slots import key_slot
 
 

@@ -24,7 +24,7 @@ from ctl.backup.execute.archive.reader import open_archive
 from ctl.backup.execute.archive.writer import ArchiveSettings, open_writer
 from ctl.backup.execute.segments.retention import prune_stopped_archive
 from ctl.backup.execute.series import read_all
-from ctl.backup.plan.backup import checksum_of
+from ctl.changes.plan.change_file import checksum_of
 from ctl.errors import CtlError, UsageError
 from waiting import wait_until_async
 

@@ -21,8 +21,7 @@ from ctl.backup.plan.archive.checkpoints import (
 )
 from ctl.backup.plan.archive.index import GAP_MS
 from ctl.backup.plan.archive.records import Checkpoint, Position, ShardState
-from ctl.backup.plan.backup import slots_of
-from ctl.snapshot import Address, NodeView, parse_cluster_nodes
+from ctl.snapshot import Address, NodeView, parse_cluster_nodes, slots_of
 from gossip.slots import SLOT_COUNT
 
 Key = tuple[int, int]
