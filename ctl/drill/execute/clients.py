@@ -139,13 +139,13 @@ class RoutingClient:
             asked.append(node)
             try:
                 return await send((await self._client(node)).pipeline, [args], asking=asking)
-            except ReplyError as refused:
-                raise RequestError(refused.code, f"{node}: {refused.text}", sent=False) from refused
+            except ReplyError as error:
+                raise RequestError(error.code, f"{node}: {error.text}", sent=False) from error
 
         try:
             [reply] = await route(1, lambda _: owner, exchange, RetryPolicy())
-        except NotServedError as loop:
-            raise RequestError("redirections", loop.reason, sent=False) from loop
+        except NotServedError as error:
+            raise RequestError("redirections", error.reason, sent=False) from error
         except LinkError as error:
             raise RequestError(_kind_of(error), str(error), sent=True) from error
         if isinstance(reply, ReplyError):
@@ -263,9 +263,9 @@ class Workload:
             args = ("SET", key, value, "GET", "EX", KEY_TTL_S)
             reply, owner = await links.call(key_slot(key.encode()), *args)
             replaced, node = self.number_of(reply), str(owner)
-        except RequestError as failed:
-            outcome = WriteOutcome.UNKNOWN if failed.sent else WriteOutcome.REFUSED
-            self._record_error(failed)
+        except RequestError as error:
+            outcome = WriteOutcome.UNKNOWN if error.sent else WriteOutcome.REFUSED
+            self._record_error(error)
         return Write(key, number, sent_ms, now_ms(), outcome, replaced, node)
 
     async def _read(self, group: ClientGroup, keys: Sequence[str]) -> None:
@@ -278,15 +278,15 @@ class Workload:
                     done_ms = now_ms()
                     found = self.number_of(reply)
                     self.records.add(Read(key, sent_ms, done_ms, found, str(owner)))
-                except RequestError as failed:
-                    self._record_error(failed)
+                except RequestError as error:
+                    self._record_error(error)
                     await group.learn()
                 await trio.sleep(self._pause_s * READ_EACH)
         finally:
             await links.aclose()
 
-    def _record_error(self, failed: RequestError) -> None:
-        self.records.add(ClientError(now_ms(), failed.kind, failed.text))
+    def _record_error(self, error: RequestError) -> None:
+        self.records.add(ClientError(now_ms(), error.kind, error.text))
 
     def number_of(self, reply: Reply) -> int | None:
         """The number in a value; None if there is no value, FOREIGN if the value is not from this run."""

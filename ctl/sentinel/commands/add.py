@@ -56,11 +56,11 @@ def command(
     try:
         with progress_with_notes(quiet=as_json) as (on_event, notes):
             added, snapshot = run(lambda: _add(target, where, sentinel, on_event, timeout))
-    except AlreadyMemberError as already:
+    except AlreadyMemberError as error:
         if as_json:
             show(before, as_json=True, added=None)
         else:
-            say(f"nothing to do: {already.text}")
+            say(f"nothing to do: {error.text}")
         return
     show(snapshot, as_json=as_json, added=str(added), notes=[*notes])
 

@@ -390,8 +390,8 @@ class KeyMover:
                     count += sent
                     if failures or errors:
                         return
-            except (CtlError, LinkError) as failure:
-                failures.append(failure)  # the other lanes finish their current pipelines
+            except (CtlError, LinkError) as error:
+                failures.append(error)  # the other lanes finish their current pipelines
 
         lanes = LANES if route.source in self._in_slices else 1
         shares = [batches[lane::lanes] for lane in range(lanes)]

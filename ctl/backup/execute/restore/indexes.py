@@ -96,8 +96,8 @@ class IndexLoader:
                 return
             try:
                 commands = ordinary_commands(argv)
-            except CommandError as refused:
-                self._outcome.definitions["search indexes"] = refused.text.decode().removeprefix("ERR ")
+            except CommandError as error:
+                self._outcome.definitions["search indexes"] = error.text.decode().removeprefix("ERR ")
             else:
                 await self._apply(commands)
 

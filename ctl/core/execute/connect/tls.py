@@ -83,9 +83,9 @@ def tls_client(options: TlsOptions, side: Side = CLUSTER) -> TlsClient:
         try:
             _look_at(options.ca_file, options.ca_directory)
             context.load_verify_locations(options.ca_file, options.ca_directory)
-        except OSError as bad:
+        except OSError as error:
             raise UsageError(
-                f"cannot use the CA certificates in {authorities}: {reason_of(bad)}",
+                f"cannot use the CA certificates in {authorities}: {reason_of(error)}",
                 f"{side.prefix}cacert takes PEM files.",
             ) from None
     else:
@@ -94,9 +94,9 @@ def tls_client(options: TlsOptions, side: Side = CLUSTER) -> TlsClient:
         try:
             _look_at(options.certificate, options.key)
             context.load_cert_chain(options.certificate, options.key, password=lambda: "")
-        except OSError as bad:
+        except OSError as error:
             raise UsageError(
-                f"cannot use {options.certificate} with key {options.key}: {reason_of(bad)}",
+                f"cannot use {options.certificate} with key {options.key}: {reason_of(error)}",
                 f"{side.prefix}cert and {side.prefix}key take PEM files; the key must not have a passphrase.",
             ) from None
     return TlsClient(context, options.name)
@@ -108,9 +108,9 @@ def tls_server(certificate: str, key: str) -> ssl.SSLContext:
     try:
         _look_at(certificate, key)
         context.load_cert_chain(certificate, key, password=lambda: "")
-    except OSError as bad:
+    except OSError as error:
         raise UsageError(
-            f"cannot use {certificate} with key {key}: {reason_of(bad)}",
+            f"cannot use {certificate} with key {key}: {reason_of(error)}",
             "Both are PEM files; the key must not have a passphrase.",
         ) from None
     return context
@@ -136,9 +136,9 @@ def check_certificate(certificate: str, key: str, authorities: str, host: str, *
         for side in sides * HANDSHAKE_TURNS:
             with suppress(ssl.SSLWantReadError):
                 side.do_handshake()
-    except OSError as bad:
+    except OSError as error:
         raise UsageError(
-            f"{certificate} cannot be verified with {authorities}: {reason_of(bad)}",
+            f"{certificate} cannot be verified with {authorities}: {reason_of(error)}",
             "Nodes would refuse each other. --new-cacert names another CA.",
         ) from None
 

@@ -95,8 +95,8 @@ class ReplicationLink:
         try:
             while not line:  # empty lines keep the link alive until the snapshot starts
                 line = await _line(self.stream, self._timeout_s)
-        except ConnectionLost as lost:
-            raise await self._given_up(lost) from lost
+        except ConnectionLost as error:
+            raise await self._given_up(error) from error
         try:
             self._frame = SnapshotFrame(line)
         except ValueError:
@@ -115,8 +115,8 @@ class ReplicationLink:
         try:
             with trio.move_on_after(self._timeout_s):
                 return await self.stream.read_some(limit_bytes)
-        except ConnectionLost as lost:
-            raise await self._given_up(lost) from lost
+        except ConnectionLost as error:
+            raise await self._given_up(error) from error
         raise TimedOut(self.stream.peer, f"sent nothing for {self._timeout_s:g} s")
 
     async def _given_up(self, lost: ConnectionLost) -> Exception:
