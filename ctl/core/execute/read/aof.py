@@ -21,7 +21,6 @@ from ctl.health.plan.findings.disks import cannot_append
 from ctl.snapshot import Address, parse_info
 from node.resp.client import LinkError, ReplyError
 
-POLL_EVERY_S = 0.05
 BEGINS_WITHIN_S = 30.0
 """A replica whose sync has failed begins no rewrite until the next one."""
 
