@@ -67,8 +67,9 @@ def test_users_follow_their_databases(is_live: bool, start: Any, target: Side, c
     if is_live:
         with Import(server.address, target, "--live", *options) as running:
             wait_until(lambda: target.owner("a").call("ACL", "GETUSER", plain))
-            server.pipeline().select(1).set("mark", 1).select(0).execute()
-            wait_until(lambda: target.call("EXISTS", "mark"))
+            for mark in ("mark", "{mark}2"):  # the first may still be part of the snapshot
+                server.pipeline().select(1).set(mark, 1).select(0).execute()
+                wait_until(lambda mark=mark: target.call("EXISTS", mark))
             running.stop()
     else:
         ctl("import", server.address, "--addr", target.address, *options, "--yes")
