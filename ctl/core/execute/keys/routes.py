@@ -20,7 +20,6 @@ from typing import NamedTuple
 import trio
 
 from ctl.core.execute.connect.fleet import PASSING_ERRORS, Command, Fleet, concurrently
-from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.redirects import REDIRECTS, Redirect, RetryPolicy, parse_redirect, route, send
 from ctl.core.execute.keys.batches import KeyCommands, exchange_for
 from ctl.core.execute.keys.eviction_watch import EvictionWatch, needed_bytes, needed_for
@@ -34,6 +33,8 @@ from node.resp.client import ConnectError, LinkError, Reply, ReplyError
 
 PATIENCE_S = 30.0
 CALL_TIMEOUT_S = 60.0
+PAUSE_S = 0.05
+PAUSE_MAX_S = 1.0
 RETRIED = (*REDIRECTS, *PASSING_ERRORS)
 
 
@@ -162,7 +163,7 @@ class SlotRouter:
         neither answers nor is replaced in time.
         """
         again: set[int] = set()
-        polling = Polling(self._patience_s, every_s=0.2)  # each retry asks all nodes
+        deadline, pause_s = trio.current_time() + self._patience_s, PAUSE_S
 
         async def exchange(node: Address, numbers: list[int], asking: bool) -> list[Reply]:
             pipeline = partial(self.fleet.pipeline, node, timeout_s=CALL_TIMEOUT_S, db=db, any_size=True)
@@ -180,8 +181,11 @@ class SlotRouter:
                 raise _refused_login(node, db, error) from error
 
         async def pause(failure: LinkError) -> None:
-            if not await polling.pause():
+            nonlocal pause_s
+            if trio.current_time() > deadline:
                 raise UnreachableError(str(failure))
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, PAUSE_MAX_S)
             await self._look()
 
         policy = RetryPolicy(pause, PASSING_ERRORS, self._follow)
