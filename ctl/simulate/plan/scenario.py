@@ -242,7 +242,7 @@ def _notes(scenario: Scenario) -> Iterator[str]:
     if not scenario.keeps_records and any(each.minimum_copies for each in scenario.settings.values()):
         yield (
             "The durable shards have no records, so the weaker rules are simulated. Records need named"
-            " voters, and Shoal 0.11 or later on every node."
+            " voters, and Shoal on every node."
         )
     present = [member for member in members if member not in absent]
     if others := [member for member in present if not member.server.startswith("shoal")]:

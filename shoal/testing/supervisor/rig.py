@@ -23,6 +23,7 @@ import psutil
 import trio
 
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
+from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.tls import TlsOptions
 from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
@@ -257,14 +258,12 @@ class Rig(ABC):
             raise refusals[0]
 
     async def _send_while_running(self, node: LocalNode, command: Command) -> None:
-        """Retries, since ctl may be starting or stopping the node."""
-        with trio.move_on_after(TIMEOUT_S):
-            while node.running:
-                with suppress(LinkError):
+        """Sends a command unless the node has exited. It retries: ctl may be starting or stopping it."""
+        async for _ in Polling(TIMEOUT_S):
+            with suppress(LinkError):
+                if node.running:
                     await self.call(node.port, command)
-                    return
-                await trio.sleep(local.READY_EVERY_S)
-            return
+                return
         raise CtlError(f"{HOST}:{node.port} does not answer")
 
     async def _start_again(self, ports: Sequence[int]) -> None:
