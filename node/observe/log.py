@@ -69,11 +69,6 @@ class Log:
         self._least = LEVELS.index(level)
 
     @property
-    def debugs(self) -> bool:
-        """Whether debug lines are written; check it before building an expensive message."""
-        return self._least == _DEBUG
-
-    @property
     def verboses(self) -> bool:
         """Whether verbose lines are written; check it before building a message only for the log."""
         return self._least <= _VERBOSE

@@ -51,7 +51,6 @@ def test_levels(tmp_path: Path, level: str, marks: str) -> None:
     log.warning("x")
     assert re.findall(r"(.) x\n", (tmp_path / "log").read_text()) == list(marks)
     assert log.level == level
-    assert log.debugs is (level == "debug")
 
 
 def test_a_renamed_file_is_left_alone(tmp_path: Path) -> None:
