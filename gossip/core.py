@@ -83,7 +83,7 @@ class Core:
         """Start up, alone or with the members that `state` loaded from a file.
 
         `run` is this process's run id: unique among all processes of all nodes, and never 0. Without a
-        `durable_host` the node keeps no records, like a release before 0.11. Without `sockets` it finds a
+        `durable_host` the node keeps no records, like Redis. Without `sockets` it finds a
         dark machine only by the node timeout.
         """
         assert run

@@ -162,7 +162,7 @@ class RecordCandidate:
 
     def _has_resigned(self, record: ShardRecord) -> bool:
         ctx, primary = self._ctx, self._ctx.state.members.get(record.primary)
-        if primary is None or primary.myself or primary.keeps_records is False:
+        if primary is None or primary.myself:
             return primary is not None
         if self._was_reset(primary, record):
             return True
@@ -203,8 +203,7 @@ class RecordCandidate:
             return lack
         if self._is_ordered:
             return None
-        primary = ctx.state.members.get(record.primary)
-        if self._is_reluctant(record) and not needs_stand_in(record, primary, self._statuses(record)):
+        if self._is_reluctant(record) and not needs_stand_in(record, self._statuses(record)):
             return Hindrance.NO_FAILOVER
         since_ms = self._shard.fresh_since_ms
         voters = {node: has_lost for node, (at_ms, has_lost) in self._voters.items() if at_ms >= since_ms}

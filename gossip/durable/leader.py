@@ -41,8 +41,6 @@ YIELD_PAUSE_MS = 1_500
 YIELD_PAUSE_PERIOD_MS = 30_000
 """A pause may be in vain, as when the replicas' disks are bad too."""
 BAD_DISK = "this node's disk is slow or refuses writes"
-UNNAMED_COPY = 2
-"""The copy id of a replica that keeps no records. Drawn ids are odd, so it never counts as intact."""
 
 
 @dataclass(slots=True)
@@ -217,9 +215,7 @@ class Leader:
                 progress.join, self._changed_ms = (copy_id, self._ctx.host.data_offset()), now_ms
 
     def _copy_id(self, node: NodeId) -> int:
-        member, report = self._ctx.state.members.get(node), self._shard.reports.get(node)
-        if member is not None and member.keeps_records is False:
-            return UNNAMED_COPY
+        report = self._shard.reports.get(node)
         return report.status.copy_id if report else 0
 
     def _has_joined(self, record: ShardRecord, node: NodeId, join: tuple[int, int]) -> bool:
@@ -227,7 +223,7 @@ class Leader:
         copy_id, offset = join
         if self._copy_id(node) != copy_id or self._linked.get(node, -1) < offset:
             return False
-        return copy_id == UNNAMED_COPY or self._shard.reports[node].status.position >= (record.epoch, offset)
+        return self._shard.reports[node].status.position >= (record.epoch, offset)
 
     def _is_sound(self, node: NodeId) -> bool:
         """Whether writes can go on waiting for this node."""
@@ -289,8 +285,6 @@ class Leader:
         if not record.is_active and len(copies) <= ctx.settings.must_acknowledge:
             return wanted
         sound = {node: copy_id for node, copy_id in copies.items() if self._is_sound(node)}
-        if have_leases_ended and not is_moving and self._must_retire(record):
-            return record.retired()
         if not have_leases_ended and record.is_active:
             ctx.decisions["earlier lease awaited"] += sound != copies
         elif self._may_spare_slow(wanted, sound):
@@ -301,14 +295,6 @@ class Leader:
         elif self._host.has_held_reads() and self._count_silent(1) < minimum:
             wanted = wanted._replace(floor=DataPosition(record.epoch, self._ctx.host.data_offset()))
         return wanted.with_copies(copies)
-
-    def _must_retire(self, record: ShardRecord) -> bool:
-        """Whether a live node keeps no records, and Redis's elections would find the copies they expect."""
-        ctx = self._ctx
-        current = sum(each.keeps_up for node, each in self._replicas.items() if node in record.in_sync)
-        return current >= ctx.settings.must_acknowledge and any(
-            each.keeps_records is False and not each.unreachable for each in ctx.state.members.values()
-        )
 
     def _change(self, led: ShardRecord, found: ShardRecord) -> ShardRecord:
         if not (self._ctx.is_leader and found.has_same_leader(led)) or found.is_retired:

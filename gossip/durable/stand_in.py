@@ -25,20 +25,14 @@ from gossip.records import ShardRecord
 ASK_PERIOD_MS = 100
 
 
-def needs_stand_in(
-    record: ShardRecord, primary: Member | None, statuses: Mapping[NodeId, NodeStatus]
-) -> bool:
+def needs_stand_in(record: ShardRecord, statuses: Mapping[NodeId, NodeStatus]) -> bool:
     """Whether the recorded primary is back or a willing replica is alive, but none of them can win."""
     preferred = [
         node
         for node, each in statuses.items()
         if each.copy_id and not each.is_leader and (each.is_willing or node == record.primary)
     ]
-    # An older release never stands, and does not take the shard back.
-    is_older_back = primary is not None and primary.keeps_records is False and not primary.unreachable
-    return bool(preferred or is_older_back) and all(
-        hindrance(record, node, statuses, has_waited=True) for node in preferred
-    )
+    return bool(preferred) and all(hindrance(record, node, statuses, has_waited=True) for node in preferred)
 
 
 class HandBack:

@@ -46,7 +46,7 @@ class Mode(Enum):
 def play(seed: int, *, records: bool = False) -> CheckedCluster:
     """Change the voters several times under faults, and check that the cluster recovers.
 
-    Without `records`, durable shards follow the rules of releases before 0.11, which can leave one down.
+    Without `records`, durable shards follow the rules of `gossip.unrecorded`, which can leave one down.
     They always do in `Mode.MOVES`, whose keys do not travel in a simulated stream.
 
     Raises InvariantError. Any exception carries the seed and the end of the trace as notes.

@@ -13,7 +13,7 @@ primary would take itself for the only voter. So a node returns to that rule onl
 Config epochs decide between claims, but nothing shows which of two reports about a replica is later. So we
 keep a report that differs from our own beside it (`ClusterState.enrolled`), until the replica itself speaks.
 
-Redis, Valkey and older releases would go on counting primaries, so they are refused while voters are named.
+Redis and Valkey would go on counting primaries, so they are refused while voters are named.
 So are the nodes of another cluster that has slots or voters of its own, and nodes with voters that this
 cluster had under an earlier origin.
 """

@@ -42,7 +42,7 @@ def main(args: list[str]) -> bool:
     parser.add_argument(
         "--theme", nargs="+", choices=[each.value for each in Theme], help="only these; rules may be idle"
     )
-    parser.add_argument("--without-records", action="store_true", help="simulate a release before 0.11")
+    parser.add_argument("--without-records", action="store_true", help="simulate shards without a record")
     options = parser.parse_args(args)
     themes = list(map(Theme, options.theme or Theme))
     totals = Counter({"failed": 0})

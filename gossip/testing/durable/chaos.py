@@ -47,7 +47,7 @@ _SHAPES = {
 
 
 def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> DurableCluster:
-    """Without `records`, all nodes are of a release before 0.11, and some seeds lose writes.
+    """Without `records`, no shard has a record, and some seeds lose writes.
 
     Raises InvariantError. Any exception carries the seed and the end of the trace as notes.
     """
@@ -329,7 +329,7 @@ class DurableChaos(Chaos):
     def _end_records(self) -> None:
         """End the records under faults, and let them begin again under more."""
         cluster, ledger = self._cluster, self._cluster.ledger
-        way = self._rng.choice(("voters", "degrade", "release"))
+        way = self._rng.choice(("voters", "degrade"))
         # The rules for shards without a record are safe if every replica must acknowledge.
         is_strict = self._wanted == self._replicas and way != "degrade"
 
@@ -339,35 +339,16 @@ class DurableChaos(Chaos):
                 ledger.give_up_records()
             if way == "voters":
                 self._change_voters(None if on else [])
-            elif way == "degrade":
-                cluster.configure(self._numbers, may_degrade=not on)
             else:
-                self._install(self._rng.choice(self._numbers), is_new=on)
+                cluster.configure(self._numbers, may_degrade=not on)
 
         def insist() -> None:
             if way == "degrade":  # a winner may have inherited the minimum
                 cluster.configure([at for at in cluster.lives if cluster.core(at).record], may_degrade=True)
 
-        if way == "release":
-            switch(on=False)
-            cluster.recover()
-        else:
-            self._disturb(partial(switch, on=False), repair=insist)
+        self._disturb(partial(switch, on=False), repair=insist)
         ledger.expects_records = not any(core.record for core in cluster.cores())
         self._disturb(partial(switch, on=True))
-
-    def _install(self, number: int, *, is_new: bool) -> None:
-        """Restart one node with the old release, or all old nodes with the new one."""
-        cluster = self._cluster
-        old = [each for each in self._numbers if not cluster.machine(each).keeps_records]
-        if len(old) == len(self._numbers):
-            return
-        for each in old if is_new else [number]:
-            cluster.note(f"{each} gets the {'new' if is_new else 'old'} release")
-            if each in cluster.lives:
-                cluster.crash(each)
-            cluster.machine(each).keeps_records = is_new
-            cluster.start(each)
 
     def _reshard(self) -> None:
         """Begin while all nodes are healthy, because few moves get as far as the grant otherwise."""

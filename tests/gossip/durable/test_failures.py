@@ -216,14 +216,6 @@ def test_a_replica_stands_in_for_a_lagging_one_and_hands_over(fault: str) -> Non
     cluster.recover()
 
 
-def test_a_replica_stands_in_for_a_primary_that_returns_as_an_older_release() -> None:
-    cluster = formed(1, 1)
-    cluster.configure([2], replica_no_failover=True)
-    cluster.crash(1)
-    cluster.machine(1).keeps_records = False
-    cluster.recover()
-
-
 def test_a_forced_failover_is_not_handed_back() -> None:
     cluster = formed(1, 1)
     cluster.configure([2], replica_no_failover=True)
@@ -473,19 +465,7 @@ def test_distant_or_equally_slow_replicas_stay_in_the_record(ranges_ms: tuple[tu
         assert keeps_copies(cluster, 200)
 
 
-# other releases
-
-
-@pytest.mark.parametrize("replicas", [1, 2])
-def test_records_follow_a_rolling_upgrade_and_its_rollback(replicas: int) -> None:
-    cluster = formed(replicas, 2 - replicas, records=False)
-    for is_new in (True, False):
-        for number in (2, 3, 1):
-            cluster.crash(number)
-            cluster.advance(300)
-            cluster.machine(number).keeps_records = is_new
-            cluster.recover()
-            assert any(core.record for core in cluster.cores()) == (is_new and number == 1)
+# manual failovers
 
 
 def test_force_on_a_restarted_primary_expires() -> None:
