@@ -131,17 +131,17 @@ class NodeLine:
 
     node_id: str
     address: Address | None
-    bus_port: int
-    hostname: str
     flags: frozenset[str]
-    primary_id: str | None
-    ping_sent_ms: int
-    pong_received_ms: int
-    config_epoch: int
-    link_up: bool
-    slots: SlotSet
-    migrating: Mapping[int, str]
-    importing: Mapping[int, str]
+    bus_port: int = 0
+    hostname: str = ""
+    primary_id: str | None = None
+    ping_sent_ms: int = 0
+    pong_received_ms: int = 0
+    config_epoch: int = 0
+    link_up: bool = True
+    slots: SlotSet = field(default_factory=SlotSet)
+    migrating: Mapping[int, str] = field(default_factory=dict)
+    importing: Mapping[int, str] = field(default_factory=dict)
 
     @property
     def is_primary(self) -> bool:
@@ -719,7 +719,7 @@ def _parse_line(fields: NodeFields) -> NodeLine:
 
 @lru_cache(maxsize=8192)
 def _parse_description(node_id: str, where: str, flags: str, primary: str, slot_fields: str) -> NodeLine:
-    """The fields that all nodes report alike, so they are parsed and stored once. The others are zero."""
+    """The fields that all nodes report alike, so they are parsed and stored once."""
     endpoint, _, hostname = where.partition(",")
     host_port, _, bus_port = endpoint.partition("@")
     slots, migrating, importing = parse_slots(slot_fields)
@@ -735,10 +735,6 @@ def _parse_description(node_id: str, where: str, flags: str, primary: str, slot_
         hostname=hostname.partition(",")[0],
         flags=flag_set,
         primary_id=None if primary == "-" else primary,
-        ping_sent_ms=0,
-        pong_received_ms=0,
-        config_epoch=0,
-        link_up=False,
         slots=slots,
         migrating=migrating,
         importing=importing,

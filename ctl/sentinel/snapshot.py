@@ -145,7 +145,7 @@ class DeploymentSnapshot(ClusterSnapshot):
         known = {f"{snapshot.name}@{view.sentinel_id}": view.address for view in snapshot.sentinels}
         for peer in (each for view in snapshot.sentinels for each in view.peers if each.get("runid")):
             known.setdefault(f"{snapshot.name}@{peer['runid']}", peer_address(peer))
-        lines = [_member_line(each, at, frozenset((SENTINEL,))) for each, at in known.items()]
+        lines = [NodeLine(each, at, frozenset((SENTINEL,))) for each, at in known.items()]
         views = [
             NodeView(
                 view.address,
@@ -253,26 +253,6 @@ def _line(at: Address, info: Fields | None, primary: Address, suspicion: DownSer
         flags.add("fail")
     elif at in suspicion.by_some:
         flags.add("fail?")
-    return replace(
-        _member_line(str(at), at, frozenset(flags)),
-        primary_id=None if "master" in flags else str(follows),
-        slots=SlotSet.all() if at == primary else SlotSet(),
-    )
-
-
-def _member_line(node_id: str, at: Address, flags: frozenset[str]) -> NodeLine:
-    return NodeLine(
-        node_id=node_id,
-        address=at,
-        bus_port=0,
-        hostname="",
-        flags=flags,
-        primary_id=None,
-        ping_sent_ms=0,
-        pong_received_ms=0,
-        config_epoch=0,
-        link_up=True,
-        slots=SlotSet(),
-        migrating={},
-        importing={},
-    )
+    primary_id = None if "master" in flags else str(follows)
+    slots = SlotSet.all() if at == primary else SlotSet()
+    return NodeLine(str(at), at, frozenset(flags), primary_id=primary_id, slots=slots)

@@ -112,21 +112,7 @@ class Projection:
     def create(self, address: Address, info: dict[str, str]) -> str:
         """Adds an empty node, and returns its id."""
         node = sha256(b"%d" % len(self.lines)).hexdigest()[:40]
-        self.lines[node] = NodeLine(
-            node_id=node,
-            address=address,
-            bus_port=0,
-            hostname="",
-            flags=PRIMARY,
-            primary_id=None,
-            ping_sent_ms=0,
-            pong_received_ms=1,
-            config_epoch=0,
-            link_up=True,
-            slots=SlotSet(),
-            migrating={},
-            importing={},
-        )
+        self.lines[node] = NodeLine(node, address, PRIMARY, pong_received_ms=1)
         self.infos[node], self.known[node] = info, set()
         return node
 

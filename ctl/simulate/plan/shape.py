@@ -100,17 +100,10 @@ def _view(
     line = NodeLine(
         node_id=_node_id(index),
         address=address,
-        bus_port=0,
-        hostname="",
         flags=frozenset(("myself", "master" if primary == index else "slave")),
         primary_id=None if primary == index else _node_id(primary),
-        ping_sent_ms=0,
-        pong_received_ms=0,
         config_epoch=config_epoch,
-        link_up=True,
         slots=SlotSet.from_ranges([slots] if slots and primary == index else []),
-        migrating={},
-        importing={},
     )
     info = {"server_name": "shoal", "availability_zone": zone, "master_link_status": "up"}
     info["cluster_shard_record"] = "off"  # until the simulated nodes create one
