@@ -1,11 +1,13 @@
 """Recognises commands that another server ran but this one does not understand.
 
 A command from a primary or an append-only file has succeeded once. It can fail here for two reasons. Either
-this node does not understand it, because the command, an option or a format comes from a newer server or this
-node has fewer databases. Or the data here differs from the data that it first ran on.
+this node does not understand it, because the command, an option or a format comes from a newer server, this
+node has fewer databases, or a module crashes here. Or the data differs from the data that it first ran on.
 """
 
 from __future__ import annotations
+
+import re
 
 from node.registry.command import Command
 
@@ -20,6 +22,7 @@ _BEGINNINGS = (
     b"err dump payload version",
 )
 _OTHER_DATABASE = b"is not allowed in cluster mode"  # any database but the first
+_MODULE_CRASH = re.compile(rb"ERR module '.*?' failed in \S+: (?!it )")  # a crash is never propagated
 
 _CONDITIONAL = (
     b"_CREATEIFNX _ALTERIFNX _DROPIFX _DROPINDEXIFX _ALIASADDIFNX _ALIASDELIFX _RESTOREIFNX".split()
@@ -40,4 +43,5 @@ def is_foreign(command: Command | None, text: bytes) -> bool:
     """Whether a command failed because it is not understood here. `command` is None if its name is unknown;
     `text` is the error without its dash.
     """
-    return command is None or text.lower().startswith(_BEGINNINGS) or _OTHER_DATABASE in text
+    is_unknown = command is None or text.lower().startswith(_BEGINNINGS)
+    return is_unknown or _OTHER_DATABASE in text or bool(_MODULE_CRASH.match(text))
