@@ -10,9 +10,10 @@ Since Valkey 9.1, ACL rules may name databases, and every user there has such a 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from ctl.core.plan.steps import PlanError
+from node.base.version import SHOAL_VERSION
 
 _NUMBER = re.compile(r"\d+")
 SECRETIVE = ("redis", (8,))
@@ -21,6 +22,10 @@ HIDES_VECTORS = "redis", (8, 0)  # it does not propagate a VADD that replaces a 
 LIMITS_DATABASES = ("valkey", (9, 1))
 LAST_RELEASE = "0.14"  # the oldest Shoal that may share a cluster with this one
 MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to addresses that do not exist"
+RESTART_ALL = (
+    "Stop all nodes, install the new version, and start them: `ctl cluster stop` and `start` for local ones. "
+    "Read docs/upgrading.md first: nodes without snapshots or an AOF lose their data, unless you back it up."
+)
 SHOAL_AS_REPLICA = "9.0.0"
 
 
@@ -63,7 +68,14 @@ def clash(servers: Iterable[str]) -> tuple[str, str] | None:
     return (redis, valkey) if redis is not None and valkey is not None else None
 
 
+def check_releases(servers: Collection[str]) -> None:
+    """Raises PlanError if the installed Shoal would share a cluster with one that is too old."""
+    if f"shoal {SHOAL_VERSION}" in servers and (old := next(filter(is_outdated_shoal, servers), None)):
+        raise PlanError(f"{old} and shoal {SHOAL_VERSION} cannot be in one cluster", RESTART_ALL)
+
+
 def check_compatible(servers: Iterable[str], hint: str) -> None:
     """Raises PlanError when some of `servers` cannot be in one cluster."""
+    check_releases(servers := set(servers))
     if (found := clash(servers)) is not None:
         raise PlanError(f"{' and '.join(found)} cannot be in one cluster: {MISREAD}", hint)

@@ -40,6 +40,7 @@ from typing import Any
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
 from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.tls import TlsOptions
+from ctl.core.plan.engines import check_releases
 from ctl.errors import CtlError, UsageError
 from ctl.local.execute.baseline import record_start
 from ctl.local.execute.bus_protection import fit_bus_protection
@@ -53,6 +54,7 @@ from ctl.node_names import Identity, matching
 from ctl.snapshot import FEW_NODES, Address, Expected, parse_info
 from ctl.text import listed
 from node.base.files import PRIVATE, replace_file
+from node.base.version import SHOAL_VERSION
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
 STATE_FILE = "cluster.json"
@@ -503,6 +505,8 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
     """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
     require_original(cluster)
     programs = {cluster.conf_path(node): server or cluster.server_of(node) for node in nodes}
+    if OWN_SERVER in programs.values() and not cluster.watched:
+        check_releases([f"shoal {SHOAL_VERSION}", *(node.ran for node in cluster.running)])
     for program in set(programs.values()) - {OWN_SERVER}:
         fit_bus_protection((conf for conf in programs if programs[conf] == program), program)
     for node in nodes:

@@ -28,6 +28,7 @@ from ctl.roles.plan.voters import WITNESS_ZONE, with_witness
 from ctl.slots.plan import one_shard
 from ctl.slots.plan.unsharded import require_agreement
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from node.base.version import SHOAL_VERSION
 
 
 @click.command("add-node", cls=Verb, example="ctl cluster add-node 10.0.0.7:6379 --replica")
@@ -96,10 +97,9 @@ def command(
         followed = None if replica_of is None else _primary_named(snapshot, replica_of)
         location, primary = place_node(snapshot, locations, replica=replica, primary=followed)
         combined = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
-        check_compatible(
-            {member.server for member in combined.members if member.server},
-            "Add a node that runs the same server, or Shoal.",
-        )
+        servers = {member.server for member in combined.members if member.server}
+        servers |= set() if view else {f"shoal {SHOAL_VERSION}"}  # of a node that ctl starts
+        check_compatible(servers, "Add a node that runs the same server, or Shoal.")
         if view is not None and view.unsharded != snapshot.unsharded:
             require_agreement(combined)
         looked = await inspection_of(fleet, combined, count_keys=False)

@@ -9,7 +9,13 @@ from typing import NamedTuple
 from ctl.access.plan.users import Users, shared
 from ctl.changes.plan.change import Restart, Step, TrialStart
 from ctl.core.plan.clocks import require_no_skew
-from ctl.core.plan.engines import LAST_RELEASE, check_compatible, is_outdated_shoal, is_supported_shoal
+from ctl.core.plan.engines import (
+    LAST_RELEASE,
+    RESTART_ALL,
+    check_compatible,
+    is_outdated_shoal,
+    is_supported_shoal,
+)
 from ctl.core.plan.steps import ArgumentError, PlanError
 from ctl.health.plan.findings.finding import names
 from ctl.health.plan.findings.streams import has_skipped
@@ -178,8 +184,7 @@ def plan_upgrade(
     if outdated := [member for member in snapshot.members if is_outdated_shoal(member.server)]:
         raise PlanError(
             f"{names(outdated, 'is')} too old: a rolling upgrade needs Shoal {LAST_RELEASE} or later",
-            "Stop all nodes, install the new version, and start them: they keep their files. "
-            "For a local cluster, run `ctl cluster stop` and `ctl cluster start`. Read CHANGELOG.md first.",
+            RESTART_ALL,
         )
     require_health(snapshot, "An upgrade needs a healthy cluster")
     named = [find_one(snapshot, name) for name in nodes]

@@ -23,6 +23,7 @@ from redis.exceptions import RedisClusterException, RedisError
 from connections import fill_reserve
 from ctl.changes.execute.journal.lock import KEY
 from ctl.local.execute import versions
+from node.base.version import SHOAL_VERSION
 from programs import program
 from waiting import PACE_S, wait_until
 
@@ -448,4 +449,19 @@ def test_nodes_before_the_last_release_are_refused(
     for options in ("--yes", "--dry-run", "--restart-command false --yes"):
         refusal = " ".join(ctl("upgrade", *options.split(), status=1).split())
         assert "Stop all nodes, install the new version, and start them" in refusal
+        assert "lose their data, unless you back it up" in refusal
+    assert "shoal 0.13.0 and shoal" in ctl("add-node", "--yes", status=1)
     assert (ctl.directory / "cluster.json").read_text() == record, "the same processes run"
+
+
+def test_no_node_starts_beside_those_before_the_last_release(
+    ctl: Any, free_run: Callable[[int], int]
+) -> None:
+    ctl("create", "--nodes", "2", "--base-port", str(port := free_run(2)))
+    ctl("stop", str(port + 1))
+    record = ctl.directory / "cluster.json"
+    record.write_text(record.read_text().replace(f"shoal {SHOAL_VERSION}", "shoal 0.13.0"))
+    assert "cannot be in one cluster" in ctl("start", status=1)
+    assert len(ctl.cluster.running) == 1
+    ctl("stop")
+    assert "instead of shoal 0.13.0" in ctl("start")
