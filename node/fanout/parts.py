@@ -59,12 +59,13 @@ class PartRequest(NamedTuple):
     imported: SlotSet | None = None
     excluded: Sequence[bytes] = ()
     argument: Any = None
-    revision: int = 0  # Remove in 0.16: only 0.14 sends it, and refuses a few queries without it
+    revision: int = 0  # Remove in 0.16: sent only to 0.14, which refuses a few queries without it
 
     def encode(self) -> bytes:
         if self == _OWN_SLOTS:
             return b""
-        return pack((None if self.imported is None else self.imported.bitmap(), *self[1:]))
+        bitmap = None if self.imported is None else self.imported.bitmap()
+        return pack((bitmap, *self[1 : 4 if self.revision else 3]))
 
     @classmethod
     def decode(cls, data: bytes) -> PartRequest:
