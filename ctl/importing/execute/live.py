@@ -277,7 +277,7 @@ class SyncSession:
                     await self._replicate()
                 finally:
                     if self._recorded and not self._outcome.closed:
-                        self._record_histories()
+                        await self._record_histories()
 
     async def _open_target(self, stack: AsyncExitStack) -> None:
         order, into = self._order, self._order.into
@@ -416,7 +416,7 @@ class SyncSession:
         old, definitions = await self._old_copy(choice)
         self._into.functions.take_over(definitions)
         self._journal.begin(old, self._target.own_keys, definitions)
-        self._record_histories()
+        await self._record_histories()
         self._job.record_users()
         self._job.has_copied = True
         existing, meter = self._order.into.existing, self._meter
@@ -490,9 +490,11 @@ class SyncSession:
         self._job.on_notice(text)
         self._outcome.lasting_notes.append(f"{text}.")
 
-    def _record_histories(self) -> None:
+    async def _record_histories(self) -> None:
+        """Saves how far each source has been followed. A thread waits for the disk, even during a stop."""
         if (histories := [follower.history for follower in self._followers]) != self._recorded:
-            self._journal.record_histories(histories)
+            with trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(self._journal.record_histories, histories)
             self._recorded = histories
 
     async def _watch(self, look: Callable[[], Awaitable[None]]) -> None:
@@ -501,7 +503,7 @@ class SyncSession:
                 await look()
             if self._loaded_at is not None:
                 self.followed_s = trio.current_time() - self._loaded_at
-                self._record_histories()
+                await self._record_histories()
                 self._show_lag()
             await trio.sleep(WATCH_EVERY_S)
 
