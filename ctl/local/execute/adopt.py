@@ -29,6 +29,7 @@ from ctl.local.execute.node_files import (
     parse_directives,
     put,
     read_directives,
+    read_text,
     users_file,
     working_directory,
 )
@@ -89,7 +90,7 @@ def adopt_local(
         for old, new in pairs:
             conf = cluster.conf_path(old)
             home = made.node_directory(new)
-            text = relocated(_read(conf), cluster.address(old), made.address(new), home, proxy_ports)
+            text = relocated(read_text(conf), cluster.address(old), made.address(new), home, proxy_ports)
             text += _overrides(cluster, old, home, proxy_ports)
             written.append((conf, _with_own_users(cluster, old, text)))
         _replace_all([*written, *_without_keys(texts)])
@@ -103,7 +104,7 @@ def _without_keys(nodes_files: Iterable[Path]) -> Iterator[tuple[Path, str]]:
     """The shared settings beside these files, without the keys that open the original. Raises CtlError."""
     for path in filter(Path.exists, (each.with_name(f"{each.name}.settings") for each in nodes_files)):
         try:
-            saved = json.loads(_read(path))
+            saved = json.loads(read_text(path))
             saved["entries"] = {name: each for name, each in saved["entries"].items() if name[:4] != "key "}
         except (ValueError, LookupError, TypeError, AttributeError):
             raise CtlError(f"{path} is corrupt", "Copy it again.") from None
@@ -150,14 +151,14 @@ def _with_own_users(cluster: LocalCluster, node: LocalNode, text: str) -> str:
     users = users_file(home, _directives(cluster, node))
     if users is None or users.resolve().is_relative_to(cluster.directory.resolve()) or not users.exists():
         return text
-    put(home / ADOPTED_USERS, _read(users))
+    put(home / ADOPTED_USERS, read_text(users))
     return re.sub(r"(?im)^ *aclfile .*\n", "", text) + f"aclfile {ADOPTED_USERS}\n"  # after any include
 
 
 def _directives(cluster: LocalCluster, node: LocalNode) -> list[Directive]:
     """The copy's effective directives, with its paths before the directories are renamed. Raises CtlError."""
     conf, address = cluster.conf_path(node), cluster.address(node)
-    return read_directives(conf, relocated(_read(conf), address, address, conf.parent, {}))
+    return read_directives(conf, relocated(read_text(conf), address, address, conf.parent, {}))
 
 
 def without_data(cluster: LocalCluster) -> list[LocalNode]:
@@ -215,13 +216,6 @@ def _locks_former(process: Path, fd: str, path: Path) -> bool:
     return False
 
 
-def _read(path: Path) -> str:
-    try:
-        return path.read_text()
-    except OSError as error:
-        raise CtlError(f"cannot read {path}: {error.strerror}") from error
-
-
 def _replace_all(written: Iterable[tuple[Path, str]]) -> None:
     """Replaces the files' contents.
 
@@ -231,7 +225,7 @@ def _replace_all(written: Iterable[tuple[Path, str]]) -> None:
         with ExitStack() as stack:
             for path, text in written:
                 file = stack.enter_context(replacing(path))
-                file.write(text.encode())
+                file.write(os.fsencode(text))
                 file.flush()
                 os.utime(file.fileno(), (path.stat().st_atime, path.stat().st_mtime))
     except OSError as error:
