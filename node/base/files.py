@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
@@ -23,18 +22,19 @@ def replace_file(path: AnyPath, data: bytes, *, mode: int | None = None) -> None
 def replacing(path: AnyPath, *, mode: int | None = None, syncs_name: bool = True) -> Iterator[BinaryIO]:
     """Yields a file that takes the place of `path`, unless the block fails. Raises OSError.
 
-    It keeps the old one's owner, and without `mode` its mode. A new one is private, since it may hold
+    Without `mode`, it keeps the old one's mode and owner; a new one is private, since it may hold
     passwords. Without `syncs_name`, the caller syncs the directory.
     """
     directory, name = os.path.split(os.path.abspath(path))
-    descriptor, temporary = tempfile.mkstemp(prefix=f".{name}.", suffix=".tmp", dir=directory)
+    temporary = os.path.join(directory, f".{name}.{os.urandom(6).hex()}.tmp")
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode or PRIVATE)
     try:
         with open(descriptor, "wb") as file:
             with suppress(OSError):  # there may be no old file, and only root can give one away
-                old = os.stat(path)
-                mode = mode or old.st_mode & 0o777
-                os.fchown(descriptor, old.st_uid, old.st_gid)
-            os.fchmod(descriptor, mode or PRIVATE)
+                if mode is None:
+                    old = os.stat(path)
+                    os.fchmod(descriptor, old.st_mode & 0o777)
+                    os.fchown(descriptor, old.st_uid, old.st_gid)
             yield file
             file.flush()
             os.fsync(descriptor)

@@ -31,6 +31,15 @@ def test_a_file_is_private_if_it_is_new_or_must_be(tmp_path: Path, exists: bool)
     assert (tmp_path / "plan").stat().st_mode & 0o777 == PRIVATE
 
 
+def test_the_umask_limits_a_given_mode(tmp_path: Path) -> None:
+    before = os.umask(0o027)
+    try:
+        replace_file(tmp_path / "manifest", b"", mode=0o644)
+    finally:
+        os.umask(before)
+    assert (tmp_path / "manifest").stat().st_mode & 0o777 == 0o640
+
+
 @pytest.mark.linux
 def test_the_data_is_synced_before_the_rename_and_the_name_after(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
