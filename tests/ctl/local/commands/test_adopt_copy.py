@@ -80,6 +80,8 @@ def test_an_adopted_copy_is_a_cluster_of_its_own(
 ) -> None:
     warned, before = said(original), addresses_by_id(original)
     ids = set(before)
+    with copy.cluster.conf_path(copy.cluster.nodes[0]).open("a", encoding="latin-1") as conf:
+        conf.write("# für uns\n")
     adopted = copy.json("adopt-copy", "--base-port", str(free_run(4)), "--yes")["adopted"]
     assert {node["former_id"] for node in adopted} == ids
     copy("start", "--timeout", "120")

@@ -454,9 +454,7 @@ def test_nodes_before_the_last_release_are_refused(
     assert (ctl.directory / "cluster.json").read_text() == record, "the same processes run"
 
 
-def test_no_node_starts_beside_those_before_the_last_release(
-    ctl: Any, free_run: Callable[[int], int]
-) -> None:
+def test_no_node_starts_beside_outdated_ones(ctl: Any, free_run: Callable[[int], int]) -> None:
     ctl("create", "--nodes", "2", "--base-port", str(port := free_run(2)))
     ctl("stop", str(port + 1))
     record = ctl.directory / "cluster.json"
