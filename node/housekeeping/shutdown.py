@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import trio
 
-from gossip.core import Core
 from node.base.integers import INT64_MAX
 from node.client.pacing import would_lose_replies
 from node.config.table import SHUTDOWN_TIMEOUT
@@ -224,7 +223,7 @@ class ShutdownManager:
                 return False
         self._prepared = True
         if self._cluster is not None:
-            self._cluster.order(Core.stopping)
+            self._cluster.order(lambda core, now_ms: core.stopping(now_ms))
         if self._options.failover and self._is_voting():
             self._replication.hand_over()
         return True
