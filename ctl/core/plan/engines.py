@@ -20,6 +20,7 @@ SECRETIVE = ("redis", (8,))
 DUPED = ("valkey", (8,))
 HIDES_VECTORS = "redis", (8, 0)  # it does not propagate a VADD that replaces a vector
 LIMITS_DATABASES = ("valkey", (9, 1))
+INSTALLED = f"shoal {SHOAL_VERSION}"
 LAST_RELEASE = "0.14"  # the oldest Shoal that may share a cluster with this one
 MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to addresses that do not exist"
 RESTART_ALL = (
@@ -70,8 +71,8 @@ def clash(servers: Iterable[str]) -> tuple[str, str] | None:
 
 def check_releases(servers: Collection[str]) -> None:
     """Raises PlanError if the installed Shoal would share a cluster with one that is too old."""
-    if f"shoal {SHOAL_VERSION}" in servers and (old := next(filter(is_outdated_shoal, servers), None)):
-        raise PlanError(f"{old} and shoal {SHOAL_VERSION} cannot be in one cluster", RESTART_ALL)
+    if INSTALLED in servers and (old := next(filter(is_outdated_shoal, servers), None)):
+        raise PlanError(f"{old} and {INSTALLED} cannot be in one cluster", RESTART_ALL)
 
 
 def check_compatible(servers: Iterable[str], hint: str) -> None:

@@ -40,7 +40,7 @@ from typing import Any
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
 from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.connect.tls import TlsOptions
-from ctl.core.plan.engines import check_releases
+from ctl.core.plan.engines import INSTALLED, check_releases
 from ctl.errors import CtlError, UsageError
 from ctl.local.execute.baseline import record_start
 from ctl.local.execute.bus_protection import fit_bus_protection
@@ -54,7 +54,6 @@ from ctl.node_names import Identity, matching
 from ctl.snapshot import FEW_NODES, Address, Expected, parse_info
 from ctl.text import listed
 from node.base.files import PRIVATE, replace_file
-from node.base.version import SHOAL_VERSION
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
 STATE_FILE = "cluster.json"
@@ -501,12 +500,18 @@ def require_original(cluster: LocalCluster) -> None:
     )
 
 
+def require_current(cluster: LocalCluster) -> None:
+    """Raises CtlError if nodes run that are too old for one of the installed version to join them."""
+    if not cluster.watched:
+        check_releases([INSTALLED, *(node.ran for node in cluster.running)])
+
+
 def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str, ...] = ()) -> LocalCluster:
     """Starts all `nodes` with `server` or their recorded command, and records them. Raises CtlError."""
     require_original(cluster)
     programs = {cluster.conf_path(node): server or cluster.server_of(node) for node in nodes}
-    if OWN_SERVER in programs.values() and not cluster.watched:
-        check_releases([f"shoal {SHOAL_VERSION}", *(node.ran for node in cluster.running)])
+    if OWN_SERVER in programs.values():
+        require_current(cluster)
     for program in set(programs.values()) - {OWN_SERVER}:
         fit_bus_protection((conf for conf in programs if programs[conf] == program), program)
     for node in nodes:
@@ -575,6 +580,8 @@ def _with_started(
         if server != (node.server or cluster.server):
             cluster = cluster.with_server(node.port, server)
         cluster = cluster.with_process(node.port, process)
+        if server == OWN_SERVER and not cluster.watched:
+            cluster = cluster.seen({cluster.address(node): INSTALLED})
     return cluster
 
 

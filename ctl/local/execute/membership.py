@@ -74,6 +74,7 @@ def start_node(cluster: LocalCluster, port: int, without: Sequence[str] = (), zo
         return now.with_node(node)
 
     if node not in cluster.nodes:
+        local.require_current(cluster)
         cluster = local.update(cluster, create)
     return cluster if node.running else local.launch(cluster, [node])
 

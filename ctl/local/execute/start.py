@@ -98,7 +98,7 @@ async def start_nodes(
     for node in nodes:
         if not (node.running or node.is_sentinel):
             copy_included_edits(cluster.conf_path(node))
-    cluster = _with_edited_password(cluster, nodes)
+    cluster = before = _with_edited_password(cluster, nodes)
     try:
         with trio.fail_after(timeout_s):
             started_at = trio.current_time()
@@ -119,7 +119,7 @@ async def start_nodes(
                     looked = await _look(cluster, awaited, fleet)
                 running = await _dismiss_outsiders(cluster, nodes, looked, on_event)
                 snapshot = await _once_linked(fleet, running)
-                record_versions(cluster, snapshot, on_event)
+                record_versions(before, snapshot, on_event)
                 for finding in kept_files(Inspection(snapshot)):
                     on_event(Note(f"{finding.text}. `ctl cluster check` says what to do with it."))
                 await drop_lost(cluster, snapshot)

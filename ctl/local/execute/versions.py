@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 import trio
 
+from ctl.core.plan.engines import INSTALLED
 from ctl.core.plan.steps import Note, OnEvent
 from ctl.health.plan.findings.finding import count
 from ctl.local.execute import cluster as local
@@ -67,4 +68,4 @@ def record_versions(cluster: LocalCluster, snapshot: ClusterSnapshot, on_event: 
 def _outdated(cluster: LocalCluster, running: dict[Address, str]) -> int:
     """How many of Shoal's own nodes would run another version after a restart."""
     own = [cluster.address(node) for node in cluster.servers if local.is_own(cluster.server_of(node))]
-    return sum(running[address] != f"shoal {SHOAL_VERSION}" for address in own if address in running)
+    return sum(running[address] != INSTALLED for address in own if address in running)

@@ -15,7 +15,7 @@ from ctl.core.commands.common import Verb, maxmemory_option
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.gather import view_of
 from ctl.core.execute.read.inspection import inspection_of
-from ctl.core.plan.engines import check_compatible
+from ctl.core.plan.engines import INSTALLED, check_compatible
 from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.errors import UsageError
 from ctl.local.execute.membership import next_port
@@ -28,7 +28,6 @@ from ctl.roles.plan.voters import WITNESS_ZONE, with_witness
 from ctl.slots.plan import one_shard
 from ctl.slots.plan.unsharded import require_agreement
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
-from node.base.version import SHOAL_VERSION
 
 
 @click.command("add-node", cls=Verb, example="ctl cluster add-node 10.0.0.7:6379 --replica")
@@ -98,7 +97,7 @@ def command(
         location, primary = place_node(snapshot, locations, replica=replica, primary=followed)
         combined = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
         servers = {member.server for member in combined.members if member.server}
-        servers |= set() if view else {f"shoal {SHOAL_VERSION}"}  # of a node that ctl starts
+        servers |= set() if view else {INSTALLED}  # of a node that ctl starts
         check_compatible(servers, "Add a node that runs the same server, or Shoal.")
         if view is not None and view.unsharded != snapshot.unsharded:
             require_agreement(combined)

@@ -54,7 +54,7 @@ BLOCK_BYTES = 64 * 1024
 SLICE_S = 0.005
 _COMMANDS_IN_STEP = 64
 _COMPLAINTS_MAX = 10
-_WAY_OUT = "Load the file with the server that wrote it, or a newer one."
+_WAY_OUT = "Load the file with the server that wrote it, or one that can run this command."
 
 
 class TornTail(NamedTuple):

@@ -22,7 +22,10 @@ from redis.exceptions import RedisClusterException, RedisError
 
 from connections import fill_reserve
 from ctl.changes.execute.journal.lock import KEY
+from ctl.errors import CtlError
 from ctl.local.execute import versions
+from ctl.local.execute.cluster import launch
+from ctl.local.execute.membership import start_node
 from node.base.version import SHOAL_VERSION
 from programs import program
 from waiting import PACE_S, wait_until
@@ -460,6 +463,9 @@ def test_no_node_starts_beside_outdated_ones(ctl: Any, free_run: Callable[[int],
     record = ctl.directory / "cluster.json"
     record.write_text(record.read_text().replace(f"shoal {SHOAL_VERSION}", "shoal 0.13.0"))
     assert "cannot be in one cluster" in ctl("start", status=1)
-    assert len(ctl.cluster.running) == 1
+    with pytest.raises(CtlError, match="cannot be in one cluster"):
+        start_node(ctl.cluster, port + 2)
+    assert (len(ctl.cluster.running), len(ctl.cluster.nodes)) == (1, 2)
     ctl("stop")
-    assert "instead of shoal 0.13.0" in ctl("start")
+    launch(ctl.cluster, ctl.cluster.nodes[:1])  # as the autopilot does
+    assert "1 node now runs" in ctl("start")
