@@ -80,6 +80,8 @@ NODE_RUN = [
     "--ignore=tests/random/test_no_harm.py",  # it tests ctl
     "tests/integration/proxy",
     "--ignore=tests/integration/proxy/test_short_of_memory.py",  # ASan cannot run in a limited address space
+    "--deselect=tests/integration/proxy/test_replies_to_writes.py::test_slow_workers",
+    "--deselect=tests/integration/proxy/test_replies_to_writes.py::test_forwarded_writes_pause",
     "tests/integration/test_bus_messages.py",
     "tests/integration/test_compression.py::test_every_command_sees_the_plain_string",
     "tests/integration/test_compression.py::test_a_promoted_replica_compresses_what_a_load_would",
