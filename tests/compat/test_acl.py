@@ -55,6 +55,8 @@ OTHERWISE = {
     "pfmerge 1": "Redis finds no key where the second group of keys is empty, and looks at none",
 }
 """Requests that are judged otherwise here, and why."""
+ALSO_READS = (b"xclaim", b"xautoclaim")
+"""Redis shows their entries to a user who may only write. Here one who may not read the key is refused."""
 
 
 def names() -> Iterator[tuple[list[bytes], int]]:
@@ -102,6 +104,8 @@ def test_every_command_is_allowed_and_denied_as_by_redis(pair: Any, rules: str) 
             continue  # one of them has no such command, or not with that arity
         compared += 1
         request = b" ".join(args_).decode()
+        if args_[0] in ALSO_READS and b == b"+OK\r\n" and "%W~" in rules:
+            b = b"$47\r\nUser u has no permissions to access the '1' key\r\n"
         if a != b and request not in OTHERWISE:
             wrong.append(f"{request}: {a!r}, redis-server {b!r}")
     assert compared > 400

@@ -539,12 +539,12 @@ compiled(
 )
 compiled(
     engine_handler(xclaim), b"XCLAIM", "Transfers pending entries to a consumer; returns the entries claimed.",
-    arity=-6, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | UPDATE)], complexity="O(M log N), M: IDs given",
+    arity=-6, since="5.0.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | UPDATE)], complexity="O(M log N), M: IDs given",
     tips=["nondeterministic_output"], **OF_STREAMS,
 )
 compiled(
     engine_handler(xautoclaim), b"XAUTOCLAIM",
     "Transfers entries that have been idle for a minimum time to a consumer; returns the entries claimed.",
-    arity=-6, since="6.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | DELETE)], complexity="O(log N + COUNT)",
+    arity=-6, since="6.2.0", flags=WRITE | FAST, keys=[key_at(1, RW | ACCESS | DELETE)], complexity="O(log N + COUNT)",
     tips=["nondeterministic_output"], **OF_STREAMS,
 )

@@ -255,7 +255,7 @@ cdef int info(Request request) noexcept nogil:
 
 
 # Redis declares these without ACCESS, so any permission for the key is enough.
-_READS = {"flags": READONLY | Flag.MODULE, "keys": [key_at(1, RO)], "group": "module"}
+_READS = {"flags": READONLY | Flag.MODULE, "keys": [key_at(1, RO | ACCESS)], "group": "module"}
 _IN_RANGE = "O(N), N: samples in the chunks of the range"
 
 compiled(
@@ -273,7 +273,7 @@ compiled(
 compiled(
     engine_handler(read), b"TS.READ", "Returns the samples of a time series from a time on; with BLOCK, waits until there are enough.",
     arity=-3, since="8.10.0", complexity=_IN_RANGE, categories=["timeseries"], at_timeout=_without_block,
-    **_READS | {"flags": READONLY | BLOCKING | Flag.MODULE, "keys": [key_at(1, RO | ACCESS)]},
+    **_READS | {"flags": READONLY | BLOCKING | Flag.MODULE},
 )
 compiled(
     engine_handler(info), b"TS.INFO", "Returns the size, settings, labels and compaction rules of a time series.",

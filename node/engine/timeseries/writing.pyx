@@ -30,7 +30,7 @@ from node.engine.timeseries.value cimport (
 )
 
 from node.registry.keyspec import key as key_at, keys
-from node.registry.spec import DENYOOM, FAST, INSERT, RO, RW, WRITE, Flag, compiled
+from node.registry.spec import ACCESS, DENYOOM, FAST, INSERT, RO, RW, UPDATE, WRITE, Flag, compiled
 
 cdef enum:  # the options that only some commands have
     ENCODING = 1
@@ -576,9 +576,9 @@ _OF_SERIES = {"group": "module", "since": "1.0.0", "categories": ["timeseries"]}
 _FAST = {**_OF_SERIES, "categories": ["timeseries", "fast"]}
 _CHANGES = WRITE | Flag.MODULE
 _GROWS = _CHANGES | DENYOOM
-_UPDATES = [key_at(1, RW)]
+_UPDATES = [key_at(1, RW | UPDATE)]
 _INSERTS = [key_at(1, RW | INSERT)]
-_OF_RULE = [key_at(1, RO), key_at(2, RW)]
+_OF_RULE = [key_at(1, RO | ACCESS), key_at(2, RW | UPDATE)]
 _ADDING = "O(R), R: compaction rules; a sample that is not after the last also encodes its chunk again"
 
 compiled(

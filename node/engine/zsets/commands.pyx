@@ -33,7 +33,9 @@ from node.engine.zsets.value cimport (
 )
 
 from node.registry.keyspec import counted_keys, key as key_at, keys
-from node.registry.spec import ACCESS, BLOCKING, DELETE, DENYOOM, FAST, READONLY, RO, RW, UPDATE, WRITE, Trait, compiled
+from node.registry.spec import (
+    ACCESS, BLOCKING, DELETE, DENYOOM, FAST, READONLY, RO, RW, UPDATE, VARIABLE_FLAGS, WRITE, Trait, compiled,
+)
 
 
 cdef enum:
@@ -562,7 +564,7 @@ TAKES = RW | ACCESS | DELETE
 
 compiled(
     engine_handler(zadd), b"ZADD", "Adds members with scores to a sorted set, or updates the scores of existing members.",
-    arity=-4, since="1.2.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | UPDATE)],
+    arity=-4, since="1.2.0", flags=WRITE | DENYOOM | FAST, keys=[key_at(1, RW | ACCESS | UPDATE | VARIABLE_FLAGS)],
     complexity="O(M log N), M: members given", **OF_ZSETS,
 )
 compiled(

@@ -19,6 +19,9 @@ DELIBERATE: dict[tuple[str, str], str] = {
     ("cluster|replicate", "arity"): "Valkey has REPLICATE NO ONE",
     ("cluster|migrateslots", "arity"): "Valkey takes fewer words and answers that they are too few",
     ("cluster|cancelslotmigrations", "arity"): "ALL may be said, to be sure what is meant",
+    ("xautoclaim", "key_specs"): "Redis shows the entries to a user who may only write",
+    ("xclaim", "key_specs"): "likewise",
+    ("zadd", "key_specs"): "likewise the score, with INCR",
     ("sismember", "arity"): "Valkey 9.2 has XX",
 }
 _VECTORS = (
