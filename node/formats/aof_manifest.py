@@ -182,7 +182,7 @@ def write(path: str, manifest: Manifest) -> None:
     ManifestError, leaving the old manifest in place.
     """
     try:
-        with replacing(path, mode=0o644, syncs_name=False) as file:
+        with replacing(path, syncs_name=False) as file:
             file.write(manifest.dump())
     except OSError as error:
         raise ManifestError(f"Can't write the AOF manifest file {path}: {error.strerror}") from error

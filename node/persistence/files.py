@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 
-from node.base.files import sync_directory
+from node.base.files import PRIVATE, sync_directory
 from node.base.folder import AnyPath
 from node.base.platform import release_cache, sync_data
 
@@ -40,7 +40,7 @@ def reason_of(failed: Exception) -> str:
 
 def write(path: AnyPath, pieces: Iterable[bytes | memoryview], *, incremental_fsync: bool) -> int:
     """Writes and syncs a new file; returns its size in bytes. Raises OSError, and leaves no file then."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, PRIVATE)
     try:
         try:
             size = _write_all(descriptor, pieces, incremental_fsync)
@@ -117,7 +117,7 @@ def keep_aside(path: str) -> str:
         except OSError:  # a file system without links
             if os.path.exists(kept):
                 continue
-            shutil.copyfile(path, kept)
+            shutil.copy(path, kept)
         return kept
     raise AssertionError("numbers do not end")
 

@@ -309,7 +309,7 @@ def _copy(source: Path, target: Path) -> None:
                 shutil.rmtree(target, ignore_errors=True)
                 shutil.copytree(source, target)
             elif source.exists():
-                shutil.copyfile(source, target)
+                shutil.copy(source, target)
             return
         except OSError as error:
             if not left:

@@ -179,7 +179,7 @@ def _give_users(cluster: LocalCluster, trial: LocalCluster, part: TrialCase, ser
     try:
         if theirs is not None:
             kept = trial.node_directory(node) / "users.acl"
-            shutil.copyfile(theirs, kept)
+            shutil.copy(theirs, kept)
             local.write_conf(trial, node, f"{read_text(conf)}aclfile {kept}\n")
         limited = limited_by_database(parse_users(read_text(kept).splitlines()))
     except OSError as error:

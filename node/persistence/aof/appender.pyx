@@ -28,7 +28,7 @@ cdef class Appender:
         """With `fresh`, the file is truncated first. Raises OSError."""
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | (os.O_TRUNC if fresh else 0)
         self.path = path
-        self.fd = os.open(path, flags, 0o644)
+        self.fd = os.open(path, flags, 0o600)
         self.size = os.fstat(self.fd).st_size
 
     cdef int append(self, Output* data) noexcept nogil:

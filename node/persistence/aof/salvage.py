@@ -64,11 +64,9 @@ def tail_name(path: str, offset: int) -> str:
 
 def copy_tail(path: str, offset: int, new_path: str) -> None:
     """Copies the bytes from `offset` on into a new file. Raises OSError."""
-    with open(path, "rb") as file, open(new_path, "xb") as copy:
+    with open(path, "rb") as file, replacing(new_path) as copy:
         file.seek(offset)
         shutil.copyfileobj(file, copy, BLOCK_BYTES)
-        copy.flush()
-        os.fsync(copy.fileno())
 
 
 def cut(path: str, size_bytes: int) -> str:
