@@ -41,6 +41,19 @@ from node.tls.socket import TlsSocket
 
 LOG_PERIOD_S = 60.0
 _DISPLACED = "too many connections are waiting"
+_DENIED = (
+    b"-DENIED Shoal is running in protected mode because protected mode is enabled and no password is set "
+    b"for the default user. In this mode connections are only accepted from the loopback interface. %b\r\n"
+)
+_NODE_REMEDY = (
+    b"To connect from another host, or from outside its container, start the node with --requirepass "
+    b"PASSWORD. If only trusted hosts can reach the port, --protected-mode no does without a password. "
+    b"CONFIG SET changes either one from a loopback connection."
+)
+_SENTINEL_REMEDY = (
+    b"To connect from another host, put the same 'requirepass PASSWORD' into the file of every sentinel, and "
+    b"restart them. If only trusted hosts can reach the port, 'protected-mode no' does without a password."
+)
 _FOLLOWED = (
     directives.CLIENT_QUERY_BUFFER_LIMIT,
     directives.LOGLEVEL,
@@ -53,7 +66,9 @@ _FOLLOWED = (
 class Server:
     """The listening sockets, the settings of new clients, and the limits of all."""
 
-    def __init__(self, context: NodeContext, *, admission: Admission, acl: Acl, tls: Tls) -> None:
+    def __init__(
+        self, context: NodeContext, *, admission: Admission, acl: Acl, tls: Tls, as_sentinel: bool
+    ) -> None:
         self._config = context.config
         self._log = context.log
         self._clock = context.clock
@@ -62,6 +77,7 @@ class Server:
         self._clients = context.clients
         self._admission = admission
         admission.when_full = self._accepted_when_full
+        admission.protected_error = _DENIED % (_SENTINEL_REMEDY if as_sentinel else _NODE_REMEDY)
         self._acl = acl
         self._tls = tls
         context.config.on_change_of(_FOLLOWED, self._follow)

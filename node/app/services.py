@@ -665,7 +665,9 @@ class Services:
         self.cron.every_second.append(import_mode.every_second)
         self.admission = Admission(self.loop, self.databases, self.changes, self.served)
         self.acceptor.admission = self.admission
-        self.server = Server(self.context, admission=self.admission, acl=self.acl, tls=self.tls)
+        self.server = Server(
+            self.context, admission=self.admission, acl=self.acl, tls=self.tls, as_sentinel=self.as_sentinel
+        )
         has_proxy = config[directives.CLUSTER_PROXY_PORT] or config[directives.CLUSTER_PROXY_TLS_PORT]
         if has_proxy and self.cluster is not None and self.table.current_name(b"HELLO") is None:
             raise CannotStartError(

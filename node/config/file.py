@@ -37,7 +37,6 @@ from node.config.table import (
     LOGFILE,
     MAXMEMORY_PROTECTED_DATABASES,
     PORT,
-    PROTECTED_MODE,
     REPLICAOF,
     TABLE,
     TLS_PORT,
@@ -187,7 +186,6 @@ class _Reader:
         self.startup = StartupConfig(config, as_sentinel=sentinel)
         if sentinel:
             config.store(PORT, SENTINEL_PORT)
-            config.store(PROTECTED_MODE, False)
         self.config = config
         self.sentinel = sentinel
         self.at: dict[Directive[Any], ConfigLine] = {}  # the last line of each directive that was given

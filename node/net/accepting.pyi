@@ -9,7 +9,6 @@ from node.net.connections import Connections
 from node.net.streams import Stream
 
 AT_MAX_CLIENTS: bytes
-PROTECTED: bytes
 
 class Accepting:
     socket: sockets.socket
@@ -27,6 +26,7 @@ class Admission:
     max_clients: int
     max_bulk_bytes: int
     is_protected: bool
+    protected_error: bytes
     needs_login: bool
     permissions: PermissionCache | None
     when_full: Callable[[Callable[[Client], None] | None, int, bytes, bytes], None]

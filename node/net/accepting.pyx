@@ -17,13 +17,6 @@ from node.net.system cimport ADDRESS_BYTES_MAX, accept_connection, has_connectio
 from node.client.locality import is_local
 
 AT_MAX_CLIENTS = b"-ERR max number of clients reached\r\n"
-PROTECTED = (
-    b"-DENIED Shoal is running in protected mode because protected mode is enabled and no password is set "
-    b"for the default user. In this mode connections are only accepted from the loopback interface. To "
-    b"connect from other hosts, set a password for the default user, or disable protected mode with "
-    b"'CONFIG SET protected-mode no' from a loopback connection (or --protected-mode no at the start) if the "
-    b"node cannot be reached from outside networks.\r\n"
-)
 
 
 cdef class Accepting:
@@ -82,6 +75,7 @@ cdef class Admission:
     cdef public Py_ssize_t max_clients
     cdef public int64_t max_bulk_bytes
     cdef public bint is_protected, needs_login
+    cdef public bytes protected_error
     cdef public PermissionCache permissions
     cdef public object when_full
 
@@ -117,7 +111,7 @@ cdef class Admission:
         if not (uses_reserve or self.room()):
             error = AT_MAX_CLIENTS
         elif self.is_protected and not address.startswith(b"127.") and not is_local(address):
-            error = PROTECTED
+            error = self.protected_error
         self._loop.stats.connections_rejected += error is not None
         return error
 

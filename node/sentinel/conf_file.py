@@ -12,10 +12,11 @@ from node.base.quoting import quote
 from node.config.config import Config
 from node.config.file import ConfigFileError, ConfigLine
 from node.config.rewrite import read_text, write_text
-from node.config.table import DIR, SAVE
+from node.config.table import DIR, REQUIREPASS, SAVE
 from node.sentinel.hosts import resolve
 
 _is_plain = re.compile(rb"[!$-&(-\[\]-~]+").fullmatch  # printable, without quotes, backslash and #
+_INITIAL_USER = b"\nuser default on nopass sanitize-payload ~* &* +@all\n"
 NO_FILE = "Sentinel needs config file on disk to save state. Exiting..."
 
 
@@ -55,7 +56,9 @@ class ConfFile:
     def save(self) -> None:
         """Rewrites the file; it is on disk when this returns. Raises OSError."""
         path = self._config.path
-        write_text(path, self._config.rewritten(read_text(path)))
+        text = self._config.rewritten(read_text(path))
+        # That line would override a requirepass that is added later, and a sentinel has no CONFIG SET.
+        write_text(path, text if self._config[REQUIREPASS] else text.replace(_INITIAL_USER, b"\n"))
 
 
 def _line(args: Sequence[str]) -> bytes:

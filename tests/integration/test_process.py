@@ -302,4 +302,5 @@ def test_protected_mode_refuses_other_machines(private_network, tmp_path):
     )  # fmt: skip
     refused, _, allowed, answered = reported.stdout.splitlines()
     assert "DENIED Shoal is running in protected mode" in refused
+    assert "outside its container, start the node with --requirepass" in refused
     assert (allowed, answered) == ("OK", "PONG")

@@ -36,10 +36,10 @@ async def is_open_despite_password(login: Credentials, nodes: Iterable[Address])
     if not login.password:
         return False
     async with Fleet(Credentials(tls=login.tls), timeout_s=PROBE_TIMEOUT_S) as fleet:
-        return True in [await _is_open(fleet, node) for node in nodes]
+        return True in [await is_open(fleet, node) for node in nodes]
 
 
-async def _is_open(anonymous: Fleet, node: Address) -> bool:
+async def is_open(anonymous: Fleet, node: Address) -> bool:
     """Whether the node needs no password.
 
     A certificate can make PING pass, so AUTH decides. PING comes first to spare the ACL log.

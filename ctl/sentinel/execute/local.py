@@ -114,7 +114,8 @@ def _conf(cluster: LocalCluster, spec: SentinelSpec, node: LocalNode) -> str:
         watching = MonitorConfig(
             spec.name, primary, spec.quorum, spec.down_after_ms, spec.failover_timeout_ms, parallel_syncs=1
         )
-        return render_sentinel(cluster.host, node.port, home, watching, given)
+        mode = [f"{name} {value}\n" for name, value in spec.directives if name == "protected-mode"]
+        return render_sentinel(cluster.host, node.port, home, watching, given) + "".join(mode)
     follows = None if node == cluster.servers[0] else primary
     return render_server(cluster.host, node.port, home, spec.directives, given.tls, follows)
 

@@ -89,7 +89,9 @@ def _shared_lines(cluster: LocalCluster) -> str:
     model = max(filter(cluster.has_files, cluster.sentinels), key=lambda node: node.running, default=None)
     lines = read_directives(cluster.conf_path(model)) if model else ()
     return "".join(
-        f"{name} {value}\n" for name, value in lines if name == "sentinel" and value.startswith(wanted)
+        f"{name} {value}\n"
+        for name, value in lines
+        if name == "protected-mode" or (name == "sentinel" and value.startswith(wanted))
     )
 
 

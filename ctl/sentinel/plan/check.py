@@ -19,6 +19,7 @@ from ctl.health.plan.findings import clocks, disks, logins, replication, streams
 from ctl.health.plan.findings.finding import SEVERITIES, Finding, count
 from ctl.inspection import Inspection
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of
+from ctl.snapshot import Address
 
 SentinelCheck: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]
 
@@ -36,11 +37,24 @@ def check(snapshot: SentinelSnapshot, inspection: Inspection | None = None) -> l
     return _sorted(chain(*(look(snapshot) for look in CHECKS), of_replication))
 
 
-def diagnose(snapshot: SentinelSnapshot, examination: Examination) -> list[Finding]:
+def diagnose(
+    snapshot: SentinelSnapshot, examination: Examination, exposed: Sequence[Address]
+) -> list[Finding]:
     """The production checklist: the servers' settings and load, and whether they would survive a failure."""
     looks = (look for look in CHECKLIST if look is not full_coverage)
     of_servers = (for_standalone(each) for look in looks for each in look(examination))
-    return _sorted([*check(snapshot, examination.inspection), *of_servers])
+    return _sorted([*check(snapshot, examination.inspection), *of_servers, *map(_exposed, exposed)])
+
+
+def _exposed(sentinel: Address) -> Finding:
+    return Finding(
+        "error",
+        "open-sentinel",
+        f"the sentinel {sentinel} accepts anybody who can reach the port",
+        "It has no password, and protected mode is off: anybody can send clients to another server.",
+        action="Put the same requirepass into the file of every sentinel, delete any `user default` line "
+        "there, and restart them. Clients need that password too.",
+    )
 
 
 def _sorted(findings: Iterator[Finding] | Sequence[Finding]) -> list[Finding]:
