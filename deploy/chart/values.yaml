@@ -29,6 +29,10 @@ passwordSecret: ""
 # The name of a Secret with tls.crt, tls.key and ca.crt. All ports then accept only TLS.
 tlsSecret: ""
 
+networkPolicy:
+  # Lets only the nodes reach the cluster bus, and anybody the client, proxy and metrics ports.
+  enabled: true
+
 backups:
   # none, scheduled, or archive: a daily backup, and every change since.
   mode: none

@@ -1,6 +1,23 @@
 # kubectl apply -f deploy/kubernetes/shoal.yaml; see docs/kubernetes.md.
 # Rendered from deploy/chart by tools/manifests.
 ---
+# Only the nodes may reach the cluster bus. This needs a network plugin that enforces policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: shoal
+spec:
+  podSelector:
+    matchLabels: {app: shoal}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app: shoal}
+    - ports:
+        - port: 6379
+        - port: 7379
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -9,13 +26,6 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {app: shoal}
----
-apiVersion: v1
-kind: Secret
-metadata:
-  name: shoal
-stringData:
-  password: "change-me"
 ---
 # The cluster's shape. The autopilot follows changes, and also reshapes an existing cluster to match.
 apiVersion: v1
@@ -184,11 +194,9 @@ spec:
             # Of maxmemory. When clients' buffers exceed it, the largest client waits or is disconnected.
             - --maxmemory-clients
             - 25%
-            - --protected-mode
-            - "no"
             - --requirepass
             - $(SHOAL_PASSWORD)
-            - --masterauth
+            - --masterauth  # Remove in 0.16: a rolling upgrade from 0.14 needs it
             - $(SHOAL_PASSWORD)
             # A pod's address changes with every restart but its name does not, so clients are redirected to names.
             - --cluster-announce-ip

@@ -113,6 +113,25 @@ def test_the_durable_mode_is_that_of_ctl_and_directives_can_be_added() -> None:
     assert found.items() >= {**durable_directives(3), "activedefrag": "no", "hz": "20"}.items()
 
 
+@pytest.mark.parametrize(
+    ("values", "ports"),
+    [
+        ("", [6379, 7379]),
+        ("networkPolicy=null", [6379, 7379]),
+        ("tlsSecret=tls,config.port=0,config.metrics-port=9121", [6379, 7379, 9121]),
+    ],
+)
+def test_only_nodes_reach_the_bus(values: str, ports: list[int]) -> None:
+    manifests = rendered(values)
+    nodes, policy = manifests["StatefulSet"]["spec"]["selector"], manifests["NetworkPolicy"]["spec"]
+    assert (policy["podSelector"], policy["policyTypes"]) == (nodes, ["Ingress"])
+    assert policy["ingress"] == [{"from": [{"podSelector": nodes}]}, {"ports": [{"port": n} for n in ports]}]
+
+
+def test_the_network_policy_can_be_left_out() -> None:
+    assert "NetworkPolicy" not in rendered("networkPolicy.enabled=false")
+
+
 def test_one_shard_sets_the_directive() -> None:
     assert directives(rendered("oneShard=true,shards=1,replicas=2"))["cluster-one-shard"] == "yes"
 
@@ -236,7 +255,12 @@ def namespace(api_server: Path) -> Namespace:
 
 def test_kubectl_upgrades_the_last_release(namespace: Namespace) -> None:
     namespace.kubectl("apply", "-f", RELEASED)
-    assert "statefulset.apps/shoal configured" in namespace.kubectl("apply", "-f", SHIPPED)
+    secret = namespace.get("secret/shoal")
+    applied = namespace.kubectl("apply", "-f", SHIPPED)
+    assert "statefulset.apps/shoal configured" in applied
+    assert "networkpolicy.networking.k8s.io/shoal created" in applied
+    assert "secret/" not in applied, "a password in the manifest would be known to everybody"
+    assert namespace.get("secret/shoal") == secret
 
 
 def test_helm_adopts_the_last_release_and_never_deletes_the_backups(namespace: Namespace) -> None:

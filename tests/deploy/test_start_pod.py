@@ -39,6 +39,14 @@ def test_the_later_change_wins(tmp_path: Path, free_port: Callable[[], int]) -> 
         assert client.config_get(*expected) == expected
 
 
+def test_protected_mode_returns_when_the_manifest_no_longer_turns_it_off(
+    tmp_path: Path, free_port: Callable[[], int]
+) -> None:
+    for options, expected in (("--protected-mode no", "no"), ("", "yes")):
+        with pod(tmp_path, free_port(), "p", options) as client:
+            assert client.config_get("protected-mode") == {"protected-mode": expected}
+
+
 def test_the_password_of_the_manifest_always_works(tmp_path: Path, free_port: Callable[[], int]) -> None:
     with pod(tmp_path, free_port(), "old") as client:
         client.execute_command("ACL SETUSER default >new")

@@ -68,6 +68,31 @@ spec:
     # By name, so that during an upgrade it leaves out pods that do not have this port yet.
     - {name: proxy, port: 7379, targetPort: proxy}
 ---
+{{- /* `helm upgrade --reuse-values` leaves the value out, if the release is older than it. */}}
+{{- if dig "enabled" true (.Values.networkPolicy | default dict) }}
+# Only the nodes may reach the cluster bus. This needs a network plugin that enforces policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+spec:
+  podSelector:
+    matchLabels: {app: {{ $name }}}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app: {{ $name }}}
+    - ports:
+        - port: 6379
+        - port: 7379
+        {{- range pick (.Values.config | default dict) "port" "tls-port" "cluster-proxy-port" "cluster-proxy-tls-port" "metrics-port" }}
+        {{- with int . }}
+        - port: {{ . }}
+        {{- end }}
+        {{- end }}
+---
+{{- end }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -144,11 +169,9 @@ spec:
             # Of maxmemory. When clients' buffers exceed it, the largest client waits or is disconnected.
             - --maxmemory-clients
             - 25%
-            - --protected-mode
-            - "no"
             - --requirepass
             - $(SHOAL_PASSWORD)
-            - --masterauth
+            - --masterauth  # Remove in 0.16: a rolling upgrade from 0.14 needs it
             - $(SHOAL_PASSWORD)
             # A pod's address changes with every restart but its name does not, so clients are redirected to names.
             - --cluster-announce-ip
