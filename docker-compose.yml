@@ -8,6 +8,8 @@
 #   SHOAL_PASSWORD    password for clients and among nodes                   (none)
 #   SHOAL_NET         first three bytes of the network, if these are taken   (172.30.77)
 #   SHOAL_MEMORY      memory limit of each node; 80 % of it is for data      (1g)
+#
+# A SHOAL_BIND that other machines can reach needs SHOAL_PASSWORD, or SHOAL_ALLOW_EMPTY_PASSWORD=yes.
 
 name: shoal
 
@@ -56,12 +58,9 @@ x-node: &node
     - --cluster-inside-networks
     - ${SHOAL_NET:-172.30.77}.128/25
     - 127.0.0.1/32
-    # Who gets here is decided by the ports that are published, and on which address.
-    - --protected-mode
-    - "no"
     - --requirepass
     - ${SHOAL_PASSWORD:-}
-    - --masterauth
+    - --masterauth  # Remove in 0.16: only 0.14 needs it
     - ${SHOAL_PASSWORD:-}
   mem_limit: ${SHOAL_MEMORY:-1g}
   # A large data set takes minutes to save, and to load (start_period).
@@ -79,6 +78,12 @@ x-node: &node
 x-environment: &environment
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
 
+x-node-environment: &node-environment
+  <<: *environment
+  # Must be the address in `ports`: without a password, nothing else keeps other machines out.
+  SHOAL_PUBLISHED_ON: ${SHOAL_BIND:-127.0.0.1}
+  SHOAL_ALLOW_EMPTY_PASSWORD: ${SHOAL_ALLOW_EMPTY_PASSWORD:-no}
+
 x-joined: &joined
   condition: service_healthy
 
@@ -89,7 +94,7 @@ services:
     build: {context: ., dockerfile: deploy/Dockerfile}
     # The bus port is fixed, so that the nodes find each other after their client ports have changed.
     command: [--port, "${SHOAL_NODE_1_PORT:-7000}", --cluster-port, "17000"]
-    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_1_PORT:-7000}"}
+    environment: {<<: *node-environment, SHOAL_PORT: "${SHOAL_NODE_1_PORT:-7000}"}
     # A host port leads to one container. Inside the network, the name `cluster` leads to all of them.
     ports:
       - ${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_1_PORT:-7000}:${SHOAL_NODE_1_PORT:-7000}
@@ -100,7 +105,7 @@ services:
   node-2:
     <<: *node
     command: [--port, "${SHOAL_NODE_2_PORT:-7001}", --cluster-port, "17001"]
-    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_2_PORT:-7001}"}
+    environment: {<<: *node-environment, SHOAL_PORT: "${SHOAL_NODE_2_PORT:-7001}"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_2_PORT:-7001}:${SHOAL_NODE_2_PORT:-7001}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.132"}}
     volumes: ["node-2:/data"]
@@ -108,7 +113,7 @@ services:
   node-3:
     <<: *node
     command: [--port, "${SHOAL_NODE_3_PORT:-7002}", --cluster-port, "17002"]
-    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_3_PORT:-7002}"}
+    environment: {<<: *node-environment, SHOAL_PORT: "${SHOAL_NODE_3_PORT:-7002}"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_3_PORT:-7002}:${SHOAL_NODE_3_PORT:-7002}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.133"}}
     volumes: ["node-3:/data"]
@@ -116,7 +121,7 @@ services:
   node-4:
     <<: *node
     command: [--port, "${SHOAL_NODE_4_PORT:-7003}", --cluster-port, "17003"]
-    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_4_PORT:-7003}"}
+    environment: {<<: *node-environment, SHOAL_PORT: "${SHOAL_NODE_4_PORT:-7003}"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_4_PORT:-7003}:${SHOAL_NODE_4_PORT:-7003}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.134"}}
     volumes: ["node-4:/data"]
@@ -124,7 +129,7 @@ services:
   node-5:
     <<: *node
     command: [--port, "${SHOAL_NODE_5_PORT:-7004}", --cluster-port, "17004"]
-    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_5_PORT:-7004}"}
+    environment: {<<: *node-environment, SHOAL_PORT: "${SHOAL_NODE_5_PORT:-7004}"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_5_PORT:-7004}:${SHOAL_NODE_5_PORT:-7004}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.135"}}
     volumes: ["node-5:/data"]
@@ -132,7 +137,7 @@ services:
   node-6:
     <<: *node
     command: [--port, "${SHOAL_NODE_6_PORT:-7005}", --cluster-port, "17005"]
-    environment: {<<: *environment, SHOAL_PORT: "${SHOAL_NODE_6_PORT:-7005}"}
+    environment: {<<: *node-environment, SHOAL_PORT: "${SHOAL_NODE_6_PORT:-7005}"}
     ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_6_PORT:-7005}:${SHOAL_NODE_6_PORT:-7005}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.136"}}
     volumes: ["node-6:/data"]

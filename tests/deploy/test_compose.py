@@ -40,7 +40,7 @@ def test_nodes_understand_their_arguments(compose: Any) -> None:
         config = compose.config(service)
         assert config[directives.CLUSTER_ENABLED]
         assert config[directives.BIND] == ("*", "-::*")
-        assert not config[directives.PROTECTED_MODE]
+        assert config[directives.PROTECTED_MODE]
         assert config[directives.REQUIREPASS] == b""
         assert config[directives.CLUSTER_ANNOUNCE_HOSTNAME] == "127.0.0.1"
         assert config[directives.CLUSTER_PREFERRED_ENDPOINT_TYPE] == "hostname"
@@ -180,6 +180,6 @@ def test_variables_open_the_cluster_to_other_machines(compose_with: Callable[...
     assert compose.subnet["subnet"] == "10.9.8.0/24"
 
 
-@pytest.mark.parametrize("name", ["start-node", "node-health"])
+@pytest.mark.parametrize("name", ["start-node", "check-exposure", "node-health"])
 def test_programs_of_the_image_may_be_run(root: Path, name: str) -> None:
     assert (root / "deploy" / "bin" / name).stat().st_mode & 0o111

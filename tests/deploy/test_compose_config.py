@@ -66,6 +66,23 @@ def test_up_can_wait_for_every_service(services: dict[str, Any]) -> None:
             assert not service.get("healthcheck", {}).get("disable"), name
 
 
+@pytest.mark.parametrize("combination", ["cluster", "one shard", "sentinel"])
+def test_no_node_starts_for_other_machines_without_a_password(combination: str, tmp_path: Path) -> None:
+    services = services_of(combination, tmp_path, SHOAL_BIND="0.0.0.0").values()
+    nodes = [service for service in services if "SHOAL_PORT" in service.get("environment", {})]
+    assert len(nodes) >= 3
+    for node in nodes:
+        name, *arguments = *node["entrypoint"], *node["command"]
+        ended = subprocess.run(
+            [ROOT / "deploy/bin" / name, *arguments],
+            cwd=tmp_path, env={"PATH": os.defpath, **node["environment"]},
+            capture_output=True, text=True, check=False,
+        )  # fmt: skip
+        assert ended.returncode == 1
+        assert "Set SHOAL_PASSWORD, or SHOAL_ALLOW_EMPTY_PASSWORD=yes" in ended.stderr
+    assert not list(tmp_path.glob("*.conf")), "the next start would keep that file"
+
+
 def numbered(kind: str, first: int, count: int) -> dict[str, int]:
     return {f"SHOAL_{kind}_{index + 1}_PORT": first + index for index in range(count)}
 

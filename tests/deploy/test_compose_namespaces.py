@@ -339,6 +339,14 @@ def test_announced_to_other_machines_with_a_password(site: Callable[..., Site]) 
     assert (status, output) == (1, "port 7000: Connection refused\n")  # it asks the node of its own machine
 
 
+def test_other_machines_are_served_without_a_password_by_choice(site: Callable[..., Site]) -> None:
+    if reason := Namespaces.missing():
+        pytest.skip(f"another machine needs a namespace: {reason}")
+    here = site(SHOAL_ANNOUNCE=MACHINE_OUTSIDE, SHOAL_BIND="0.0.0.0", SHOAL_ALLOW_EMPTY_PASSWORD="yes")
+    created(here)
+    assert here.client("elsewhere", MACHINE_OUTSIDE, 7000) == outside(here, MACHINE_OUTSIDE)
+
+
 @pytest.mark.slow
 def test_the_ports_of_a_cluster_can_change(
     site: Callable[..., Site], compose_with: Callable[..., Any]

@@ -66,30 +66,25 @@ class TestStartNode:
     def test_becomes_the_node_with_its_arguments(self, tmp_path: Path) -> None:
         """The same process, so that signals reach it."""
         process = start(tmp_path, "start-node", "--port", "7000", SHOAL_RESTART_DELAY="10")
-        assert finished(process) == (0, f"node {process.pid} --protected-mode no --port 7000\n", "")
+        assert finished(process) == (0, f"node {process.pid} --port 7000\n", "")
 
     @pytest.mark.parametrize(
-        ("arguments", "text", "is_protected"),
+        ("variables", "is_protected"),
         [
-            ("", "", False),
-            ("--appendonly yes", "", False),
-            ("--protected-mode yes", "", True),
-            ("node.conf", "# protected-mode yes", False),
-            ("node.conf --protected-mode yes", "", True),
-            ("node.conf", " Protected-Mode yes", True),
-            ("node.conf", "include on.conf", True),
-            ("--port 7000 -", "", True),
-            ("-", "", True),
+            ({}, True),
+            ({"SHOAL_BIND": "127.0.0.1"}, True),
+            ({"SHOAL_PUBLISHED_ON": "127.0.0.1"}, False),
+            ({"SHOAL_PUBLISHED_ON": "[::1]"}, False),
+            ({"SHOAL_PUBLISHED_ON": "0.0.0.0", "SHOAL_PASSWORD": "secret"}, True),
+            ({"SHOAL_PUBLISHED_ON": "0.0.0.0", "SHOAL_ALLOW_EMPTY_PASSWORD": "yes"}, False),
         ],
     )
-    def test_protected_mode_is_off_unless_it_is_configured(
-        self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: str, text: str, is_protected: bool
+    def test_protected_mode_is_off_only_behind_a_local_port_or_by_choice(
+        self, tmp_path: Path, variables: dict[str, str], is_protected: bool
     ) -> None:
-        monkeypatch.chdir(tmp_path)
-        Path("node.conf").write_text(text)
-        Path("on.conf").write_text("protected-mode yes")
-        given = finished(start(tmp_path, "start-node", *arguments.split()))[1].split()[2:]
-        assert load(parse_arguments(given), Path("on.conf").read_bytes).config[PROTECTED_MODE] is is_protected
+        status, output, _ = finished(start(tmp_path, "start-node", "--port", "7000", **variables))
+        config = load(parse_arguments(output.split()[2:])).config
+        assert (status, config[PROTECTED_MODE]) == (0, is_protected)
 
     @pytest.mark.parametrize("arguments", ["--version", "-v", "--help", "check-rdb dump.rdb"])
     def test_tools_get_only_their_arguments(self, tmp_path: Path, arguments: str) -> None:
@@ -103,7 +98,7 @@ class TestStartNode:
         (tmp_path / file).write_text(OTHER + line + VARS)
         process = start(tmp_path, "start-node", SHOAL_RESTART_DELAY="10")
         status, output, errors = finished(process)
-        assert (status, output) == (0, f"sleep 10\nnode {process.pid} --protected-mode no\n")
+        assert (status, output) == (0, f"sleep 10\nnode {process.pid} \n")
         assert "it starts in 10 s" in errors
 
     @pytest.mark.parametrize("line", [REPLICA, NEW])
@@ -116,7 +111,7 @@ class TestStartNode:
     ) -> None:
         (tmp_path / "server.conf").write_text(f"replicaof 127.0.0.1 {free_port()}\n")
         process = start(tmp_path, "start-node", SHOAL_RESTART_DELAY="0.01")
-        assert finished(process)[:2] == (0, f"node {process.pid} --protected-mode no\n")
+        assert finished(process)[:2] == (0, f"node {process.pid} \n")
 
     def test_without_a_delay_nobody_waits(self, tmp_path: Path) -> None:
         (tmp_path / "nodes.conf").write_text(PRIMARY)

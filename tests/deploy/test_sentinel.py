@@ -247,6 +247,35 @@ def _is_whole(sentinel: Redis) -> bool:
     return bool(reported["num-slaves"] == 2 and reported["num-other-sentinels"] == 2)
 
 
+@pytest.mark.parametrize("name", ["server-1", "sentinel-1"])
+@pytest.mark.parametrize(
+    ("variables", "is_protected"),
+    [
+        ({}, True),
+        ({"SHOAL_BIND": "0.0.0.0", "SHOAL_PASSWORD": "secret"}, True),
+        ({"SHOAL_BIND": "0.0.0.0", "SHOAL_ALLOW_EMPTY_PASSWORD": "yes"}, False),
+    ],
+)
+def test_protected_mode_is_off_only_by_choice(
+    compose_with: Callable[..., Any],
+    root: Path,
+    tmp_path: Path,
+    name: str,
+    variables: dict[str, str],
+    is_protected: bool,
+) -> None:
+    service = compose_with(variables, FILE).services[name]
+    for stub in ("start-node", "shoal-sentinel"):
+        (tmp_path / stub).symlink_to(program("true"))
+    environment = service["environment"] | {"PATH": f"{tmp_path}:{os.defpath}", "SHOAL_REPLICAS": ""}
+    subprocess.check_call(
+        [root / "deploy/bin/start-watched", *service["command"]], cwd=tmp_path, env=environment
+    )
+    [file] = tmp_path.glob("*.conf")
+    config = load(parse_arguments([str(file), "--sentinel"])).config
+    assert config[directives.PROTECTED_MODE] is is_protected
+
+
 @pytest.mark.parametrize("words", [[], ["server"], ["sentinel", "1"], ["nonsense", "1", "h", "2"]])
 def test_a_wrong_call_says_what_is_right(root: Path, tmp_path: Path, words: list[str]) -> None:
     ended = subprocess.run(

@@ -125,8 +125,7 @@ class TestImage:
     @pytest.mark.parametrize(
         ("arguments", "port", "password"),
         [
-            ("", 6379, None),
-            ("--appendonly yes", 6379, None),
+            ("--protected-mode no", 6379, None),
             (f"--port 7000 --cluster-enabled yes --requirepass {PASSWORD}", 7000, PASSWORD),
         ],
     )
@@ -137,6 +136,16 @@ class TestImage:
             published = run(f"docker port {container} {port}").rpartition(":")[2]
             with client(int(published), password) as node:
                 assert node.ping()
+        finally:
+            run(f"docker rm --force --volumes {container}")
+
+    def test_a_node_without_a_password_refuses_its_published_port(self) -> None:
+        container = run(f"docker run --detach --publish 127.0.0.1::6379 {IMAGE}")
+        try:
+            wait_for_line(f"docker events --since 1 --filter container={container}", "health_status: healthy")
+            published = run(f"docker port {container} 6379").rpartition(":")[2]
+            with socket.create_connection(("127.0.0.1", int(published))) as node:
+                assert node.recv(1024).startswith(b"-DENIED")
         finally:
             run(f"docker rm --force --volumes {container}")
 
