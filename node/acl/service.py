@@ -43,6 +43,9 @@ from node.observe.info import Item, Sources
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 
+MEMBER_USER = b"(member)"
+"""The user of a node that has proved itself. It may do everything, and no rule applies to it."""
+
 _NO_FILE = (
     b"ERR This Shoal instance is not configured to use an ACL file. You may want to specify users via the "
     b"ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a configuration file set) in "
@@ -119,6 +122,8 @@ class Acl(Logins):
         self.on_loaded: list[Callable[[], None]] = []
         self.on_saved: list[Callable[[], None]] = []
         self._node_user = default_user()  # replaced when the first node logs in
+        self._member = default_user()
+        self._member.name = MEMBER_USER
         self.node_secrets: Callable[[], set[bytes]] | None = (
             None  # the secrets of the cluster's nodes; None: no cluster
         )
@@ -168,7 +173,7 @@ class Acl(Logins):
             earlier[name] = line.source
             self._take_line(name, line)
         if shown:
-            self.users = self._read_file()
+            self.users = {DEFAULT: default_user()} | self._read_file()
         _call_each(self.on_read, self.users)
         self._changed()
         _call_each(self.on_loaded)
@@ -243,8 +248,13 @@ class Acl(Logins):
         self.become(client, self._node_user, logged_in=True)
         return True
 
+    def admit_member(self, client: Client) -> None:
+        self.become(client, self._member, logged_in=True)
+
     def _user_of(self, client: Client) -> User:
-        return self._node_user if client.user == INTERNAL_USER else self.users[client.user]
+        if client.user == INTERNAL_USER:
+            return self._node_user
+        return self._member if client.user == MEMBER_USER else self.users[client.user]
 
     # Authorisation
 
@@ -323,6 +333,8 @@ class Acl(Logins):
         """Returns a copy of a user, or a new one, with these rules applied. Raises CommandError."""
         if not valid_name(name):
             raise CommandError(b"ERR Usernames can't contain spaces or null characters")
+        if name == MEMBER_USER:
+            raise CommandError(b"ERR This name is reserved for the nodes of a cluster")
         try:
             changes = merged(args)
         except UnmatchedError as unmatched:
@@ -343,6 +355,7 @@ class Acl(Logins):
         if user is None:
             require_deletable([name])
             if self.users.pop(name, None) is not None:
+                self._changed()
                 self._expel(name, close)
             return
         before, self.users[name] = self.users.get(name), user
@@ -364,13 +377,7 @@ class Acl(Logins):
 
     def load(self, caller: Client) -> None:
         """ACL LOAD: replaces the users, or keeps them if the file is invalid. Raises CommandError."""
-        if not self._config[ACLFILE]:
-            raise CommandError(_NO_FILE)
-        try:
-            users = self._read_file()
-        except AclFileError as error:
-            raise CommandError(b"ERR " + str(error).encode()) from None
-        _call_each(self.on_read, users)
+        users = {DEFAULT: default_user()} | self.users_in_file()
         before, self.users = self.users, users
         self._changed()
         for name, old in before.items():
@@ -381,7 +388,15 @@ class Acl(Logins):
                 self._user_changed(before[name], users[name], partial(_close, caller))
             else:
                 self._expel(name, partial(_close, caller))
-        _call_each(self.on_loaded)
+
+    def users_in_file(self) -> dict[bytes, User]:
+        """Raises CommandError."""
+        if not self._config[ACLFILE]:
+            raise CommandError(_NO_FILE)
+        try:
+            return self._read_file()
+        except AclFileError as error:
+            raise CommandError(b"ERR " + str(error).encode()) from None
 
     def save(self) -> None:
         """ACL SAVE. Raises CommandError."""
@@ -397,9 +412,7 @@ class Acl(Logins):
 
     def _read_file(self) -> dict[bytes, User]:
         shown = self._config[ACLFILE]
-        users = read_users(self._config.resolve(shown), shown, self.rules)
-        users.setdefault(DEFAULT, default_user())
-        return users
+        return read_users(self._config.resolve(shown), shown, self.rules)
 
     def _follow_password(self, password: bytes) -> None:
         """Makes requirepass the only password of `default`."""

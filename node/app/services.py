@@ -90,7 +90,8 @@ from node.persistence.reload import SnapshotReloader
 from node.persistence.saving import SnapshotSaver
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.persistence.template_hints import TemplateHints
-from node.proxy.peers.acceptor import LINKS, Acceptor
+from node.proxy.peers.acceptor import Acceptor
+from node.proxy.peers.former_login import LINKS
 from node.replication.service import Replication
 from node.replication.stream import Stream
 from node.scripting.child import ChildProcesses
@@ -463,11 +464,12 @@ class Services:
         self._share_scripts(cluster, self.migrations)
         self.search.exchange = exchange = cache(partial(self._make_exchange, cluster))
         cluster.on_note[NOTES] = lambda sender, note: (
-            self.acceptor.confirm if note.startswith(LINKS) else exchange().notes.received
+            self.acceptor.former.confirm if note.startswith(LINKS) else exchange().notes.received
         )(sender, note)
         self._disk_errors = DiskErrors(cluster, self.aof.writer)
         cluster.on_note[DISK_NOTES] = self._disk_errors.received
         self.cron.every_second += [self.acceptor.close_failed, self._disk_errors.every_second]
+        self.cron.every_second += [cluster.proofs.forget_closed, cluster.bus.end_slow_openings]
         cluster.router.on_change.append(self.acceptor.note_change)
         replies = ClusterReplies(self.config, cluster, host, self._is_loading)
         self.settings = self._share_settings(cluster)
@@ -486,6 +488,7 @@ class Services:
             self.context,
             saved=self._saved_settings,
             acl=self.acl,
+            node_id=lambda: cluster.core.state.me.node_id,
             is_loading=lambda: self.loading.active or self.loading.beside,
         )
         notes = Notes(self.timers, cluster, SETTINGS_NOTES)
@@ -507,6 +510,7 @@ class Services:
             pubsub=self.pubsub,
             faults=self.faults,
             tls=self.tls,
+            acl=self.acl,
             scripting=self.scripting,
             replication=self.replication,
             host=host,

@@ -12,6 +12,9 @@ loop reads it, also while the bus rests, and only its other frames wait for a ro
 With tls-cluster a link starts with a handshake in which both nodes present certificates. An accepted link is
 reported only after its handshake. At most HANDSHAKES_MAX accepted handshakes are in progress; further
 connections wait in the kernel's queue.
+
+Then the nodes prove that they are members (`node.cluster.opening`). The core knows nothing of that: it takes
+the link for open, so a peer that hangs does not look like a dark machine, and its frames wait.
 """
 
 from __future__ import annotations
@@ -42,6 +45,8 @@ from node.base.platform import (
     tcp_silence_ms,
 )
 from node.cluster.link import BusLink, Traffic
+from node.cluster.opening import Opening
+from node.cluster.proofs import ANY_ADDRESS, Proofs, UnprovenError, address_of
 from node.net.loop import EventLoop
 from node.tls.socket import TlsSocket
 
@@ -94,6 +99,7 @@ class Bus:
         rest_s: Callable[[], float],
         source_address: Callable[[], str | None],
         secure: TlsWrapper,
+        proofs: Proofs,
         warn: Callable[[str], None],
         serve_in: Callable[[float], None],
     ) -> None:
@@ -107,6 +113,9 @@ class Bus:
         self._rest_s = rest_s
         self._source_address = source_address
         self._secure = secure
+        self._proofs = proofs
+        self._openings: dict[BusLink, Opening] = {}
+        self._meetings: set[LinkId] = set()
         self._warn = warn
         self._warned: dict[str, str] = {}  # by peer: why the last handshake failed
         self._handshakes = 0  # of accepted connections
@@ -148,7 +157,7 @@ class Bus:
 
     # What the core wants
 
-    def open(self, link_id: LinkId, ip: str, port: int, *, is_probe: bool) -> None:
+    def open(self, link_id: LinkId, ip: str, port: int, *, is_probe: bool, is_meet: bool = False) -> None:
         try:
             family = socket.AF_INET6 if ":" in ip else socket.AF_INET
             peer = nonblocking_socket(family)
@@ -157,6 +166,8 @@ class Bus:
             return
         if is_probe:
             self._probes.add(link_id)
+        if is_meet:
+            self._meetings.add(link_id)
         link = self._links[link_id] = BusLink(self._traffic, link_id, peer, (ip, port), wire.FrameReader())
         try:
             peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # after a reset, macOS refuses it
@@ -195,6 +206,8 @@ class Bus:
         if link is None:
             return
         self._probes.discard(link_id)
+        self._meetings.discard(link_id)
+        self._openings.pop(link, None)
         self._set_direct(link, False)
         if not link.events:
             trio.lowlevel.notify_closing(link.socket)  # its handshake is waiting
@@ -328,6 +341,8 @@ class Bus:
             link = self._polled.get(descriptor)
             if link is None:
                 inbox.append((0, partial(self._accept, self._listeners[descriptor])))
+            elif link in self._openings:
+                self._prove(link, self._openings[link].advance, inbox)
             elif not link.is_open:
                 inbox.append((0, partial(self._connected, link)))
             else:
@@ -394,12 +409,47 @@ class Bus:
         assert self._nursery is not None, "the bus is not running"
         self._nursery.start_soon(task, *args)
 
-    def _begin(self, link: BusLink) -> None:
-        link.begin()
+    def _begin(self, link: BusLink, local: tuple[str, int] | None = None) -> None:
+        """Starts the proofs. An accepted link has a `local` address."""
+        opening = self._openings[link] = Opening(self._proofs, link.socket, link.address[0])
         self._poll_for(link, select.POLLIN)
-        if isinstance(link.socket, TlsSocket) and link.socket.holds_data:
-            self._unread.add(link)
+        if local is None:
+            address = ANY_ADDRESS if link.id in self._meetings else address_of(*link.address)
+            step: Callable[[], bool] = partial(opening.dial, address)
+        else:
+            opening.listen(local)
+            step = opening.advance
+        reports: list[Report] = []
+        self._prove(link, step, reports)
+        self._inbox[:0] = reports
+        if reports or link in self._unread:
             self._serve_in(0)
+
+    def _prove(self, link: BusLink, step: Callable[[], bool], inbox: list[Report]) -> None:
+        failure = ""
+        try:
+            if not step():
+                return
+        except (OSError, UnprovenError) as failed:
+            failure = str(failed) if isinstance(failed, UnprovenError) else ""
+            self._poll_for(link, 0)
+            inbox.append((0, partial(self._end, link)))
+        else:
+            received = self._openings.pop(link).received
+            link.begin(received)
+            self._write(link)
+            if received:
+                self._unread.add(link)
+        if failure:
+            self._proofs.count_refusal()
+            self._log_failure(f"on the bus: refused the node at {link.address[0]}", failure)
+
+    def end_slow_openings(self) -> None:
+        """Call now and then. The core replaces its own links, but leaves the accepted ones alone."""
+        since_s = time.monotonic() - self._timeout_s()
+        for link in [link for link, each in self._openings.items() if each.began_s < since_s]:
+            if link.may_offer_receipts:
+                self._end(link)
 
     def _fail(self, link: BusLink, *, refused: bool) -> None:
         self.close(link.id)
@@ -414,8 +464,11 @@ class Bus:
         if failure := plain.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._fail(link, refused=failure == errno.ECONNREFUSED)
             return
-        secured = None if link.id in self._probes else self._secure(plain, opened=True)
-        if secured is None:
+        if link.id in self._probes:
+            link.begin(b"")
+            self._poll_for(link, select.POLLIN)
+            self._events.opened(link.id)
+        elif (secured := self._secure(plain, opened=True)) is None:
             self._begin(link)
             self._events.opened(link.id)
         else:
@@ -461,24 +514,28 @@ class Bus:
         peer.setblocking(False)
         secured = self._secure(peer, opened=False)
         if secured is None:
-            self._accepted(peer, address[:2], peer.getsockname()[0])
+            self._accepted(peer, address[:2], peer.getsockname()[:2])
         else:
             self._handshakes += 1
             self._set_accepting(self._handshakes < HANDSHAKES_MAX)
-            self._start(self._secure_accepted, secured, address[:2], peer.getsockname()[0])
+            self._start(self._secure_accepted, secured, address[:2], peer.getsockname()[:2])
 
     async def _accept_later(self) -> None:
         await trio.sleep(ACCEPT_PAUSE_MS / 1000)
         self._set_accepting(self._handshakes < HANDSHAKES_MAX)
 
-    def _accepted(self, peer: socket.socket | TlsSocket, address: tuple[str, int], local_ip: str) -> None:
-        link_id = self._events.accepted(address[0], local_ip)
+    def _accepted(
+        self, peer: socket.socket | TlsSocket, address: tuple[str, int], local: tuple[str, int]
+    ) -> None:
+        link_id = self._events.accepted(address[0], local[0])
         link = self._links[link_id] = BusLink(self._traffic, link_id, peer, address, wire.FrameReader())
         link.may_offer_receipts = True
         self._has_new_links = True
-        self._begin(link)
+        self._begin(link, local)
 
-    async def _secure_accepted(self, peer: TlsSocket, address: tuple[str, int], local_ip: str) -> None:
+    async def _secure_accepted(
+        self, peer: TlsSocket, address: tuple[str, int], local: tuple[str, int]
+    ) -> None:
         try:
             failure = await self._shake(peer)
         except BaseException:
@@ -490,7 +547,7 @@ class Bus:
         if failure:
             peer.close()
         else:
-            self._accepted(peer, address, local_ip)
+            self._accepted(peer, address, local)
 
     async def _shake(self, peer: TlsSocket) -> str:
         """Does the TLS handshake; returns why it failed, or "" on success."""

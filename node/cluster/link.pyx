@@ -79,9 +79,12 @@ cdef class BusLink(CompiledSource):
         close(&self._input)
         move_output(&self.output, NULL, self.output.size)
 
-    def begin(self):
-        """Opens the link, once its socket is connected and any TLS handshake is done."""
+    def begin(self, bytes received not None):
+        """Opens the link after its handshakes, which have `received` the first bytes of its frames."""
         cdef SslHandle handle
+        if received:
+            exempt_buffer(&self._input)
+            append(&self._input, <const char*> received, len(received))
         if hasattr(self.socket, "ssl"):
             self._tls_owner = handle = SslHandle(self.socket.ssl)
             self._tls = handle.ssl

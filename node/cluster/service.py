@@ -50,6 +50,7 @@ from gossip.member import LinkId, Member
 from gossip.messages import Message, MessageType, NodeFlag, Ping, Publish, type_of
 from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
+from node.acl.service import Acl
 from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
@@ -57,9 +58,11 @@ from node.base.integers import INT64_MAX
 from node.cluster.bus import Bus
 from node.cluster.durability import Durability
 from node.cluster.host import DataHost, count_keys, history_of, linked_keys
+from node.cluster.keyring import Keyring
 from node.cluster.link import BusLink, Traffic
 from node.cluster.nodes_file import NodesFile, NodesFileError
 from node.cluster.one_shard import OneShard
+from node.cluster.proofs import Proofs, UnprovenError, calling
 from node.cluster.publisher import Publisher
 from node.cluster.routing import Router
 from node.cluster.settings import FOLLOWED, bus_port, core_settings
@@ -69,7 +72,9 @@ from node.dispatch.pubsub import PubSub
 from node.dispatch.reservations import Reservations
 from node.dispatch.watches import Watches
 from node.persistence.aof.writer import AofWriter
+from node.replication.handshake import HandshakeRefused
 from node.replication.service import Replication
+from node.resp.stream import BufferedStream
 from node.scripting.service import Scripting
 from node.tls.contexts import Tls
 
@@ -97,6 +102,7 @@ class Cluster:
         pubsub: PubSub,
         faults: Faults,
         tls: Tls,
+        acl: Acl,
         scripting: Scripting,
         replication: Replication,
         host: DataHost,
@@ -164,6 +170,7 @@ class Cluster:
         self._publisher = Publisher(self._traffic, context.timers, self._recipients)
         self._set_send_limit(context.config[directives.CLUSTER_LINK_SENDBUF_LIMIT])
         context.config.on_change(directives.CLUSTER_LINK_SENDBUF_LIMIT, self._set_send_limit)
+        self.proofs = Proofs(Keyring(context.config, acl, state), acl, self.core)
         self.bus = Bus(
             self,
             context.loop,
@@ -172,6 +179,7 @@ class Cluster:
             rest_s=lambda: self.core.rest_ms() / 1000,
             source_address=lambda: context.config[directives.BIND_SOURCE_ADDR],
             secure=tls.for_bus,
+            proofs=self.proofs,
             warn=context.log.warning,
             serve_in=self._serve_bus_in,
         )
@@ -506,7 +514,11 @@ class Cluster:
                     self.bus.send(effect.link, effect.message)
             elif isinstance(effect, OpenLink):
                 if not (self._dark_ms and effect.node_id in self.cut):
-                    self.bus.open(effect.link, effect.ip, effect.bus_port, is_probe=effect.is_probe)
+                    member = self._state.members.get(effect.node_id)
+                    is_meet = member is not None and member.wants_meet
+                    self.bus.open(
+                        effect.link, effect.ip, effect.bus_port, is_probe=effect.is_probe, is_meet=is_meet
+                    )
             else:
                 self.bus.close(effect.link)
         self.bus.flush()
@@ -625,6 +637,13 @@ class Cluster:
     @property
     def is_unproven(self) -> bool:
         return self.core.state.me.unproven
+
+    async def log_in(self, stream: BufferedStream, ip: str, port: int) -> bool:
+        """Proves to our primary that we are a member; False if it needs AUTH. Raises HandshakeRefused."""
+        try:
+            return await self.proofs.log_in(calling(stream), ip, port, self.primary_id.decode())
+        except UnprovenError as refused:
+            raise HandshakeRefused(f"Unable to log in to MASTER: {refused}", soon=True) from None
 
     def contest_primary(self) -> bool:
         """Stands for election, since our data is newer than our restarted primary's; False if we may not."""

@@ -15,6 +15,7 @@ from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
 from node.client.long_replies import LongReplies
+from node.commands.cluster_access import ClusterAccess
 from node.registry.args import integer
 from node.registry.command import Command
 from node.registry.help import help_reply
@@ -46,21 +47,25 @@ def _check_at_most(argv: list[bytes], args: int) -> None:
 
 
 @command(
-    b"ACL|SETUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
-    complexity="O(N), N: rules given", route=Route.SESSION,
+    b"ACL|SETUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE,
+    needs=(Acl, ClusterAccess), complexity="O(N), N: rules given", route=Route.SESSION,
 )  # fmt: skip
-def setuser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
+def setuser(acl: Acl, access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes | Block:
     """Creates or changes a user, applying all of the rules or none."""
+    if (settings := access.installed_settings) is not None:
+        return settings.change_users(client, b"ACL|SETUSER", argv[2:])
     acl.set_user(client, argv[2], argv[3:])
     return OK
 
 
 @command(
-    b"ACL|DELUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE, needs=Acl,
-    complexity="O(N), N: clients", route=Route.SESSION,
+    b"ACL|DELUSER", arity=-3, group="server", since="6.0.0", flags=_ADMIN, tips=_EVERYWHERE,
+    needs=(Acl, ClusterAccess), complexity="O(N), N: clients", route=Route.SESSION,
 )  # fmt: skip
-def deluser(acl: Acl, client: Client, argv: list[bytes]) -> bytes:
+def deluser(acl: Acl, access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes | Block:
     """Removes users, and disconnects their clients."""
+    if (settings := access.installed_settings) is not None:
+        return settings.change_users(client, b"ACL|DELUSER", argv[2:])
     return number(acl.delete_users(client, argv[2:]))
 
 
@@ -149,11 +154,13 @@ def whoami(client: Client, _argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"ACL|LOAD", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=Acl, complexity=_OVER_USERS,
-    route=Route.ONE_NODE,
+    b"ACL|LOAD", arity=2, group="server", since="6.0.0", flags=_ADMIN, needs=(Acl, ClusterAccess),
+    complexity=_OVER_USERS, route=Route.ONE_NODE,
 )  # fmt: skip
-def load(acl: Acl, client: Client, _argv: list[bytes]) -> bytes:
+def load(acl: Acl, access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Replaces all users with those in the ACL file."""
+    if (settings := access.installed_settings) is not None:
+        return settings.change_users(client, b"ACL|LOAD", [])
     acl.load(client)
     return OK
 

@@ -37,6 +37,7 @@ _HELP = (
     "GETKEYSINSLOT <slot> <count>", "    Up to <count> keys of the slot.",
     "GETSLOTMIGRATIONS", "    Atomic migrations of slots from and to this node.",
     "INFO", "    The state of the cluster and counters of the bus.",
+    "KEY [<key>]", "    The cluster's secret key; or give it to a node that is about to join.",
     "KEYSLOT <key>", "    The slot of a key.",
     "LEAVE-PROXY-PORT <ms>", "    Leave a shared proxy port for this time, and close its clients; 0 returns.",
     "LINKS", "    The bus links of this node.",

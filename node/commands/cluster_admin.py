@@ -151,7 +151,7 @@ def reset(access: ClusterAccess, search: Search, _client: Client, argv: list[byt
     cluster.order(lambda core, now_ms: core.reset(now_ms, hard=wanted == b"HARD"))
     access.config.store(CLUSTER_LAST_BACKUP, ())
     access.config.store(CLUSTER_ARCHIVED_UNTIL, 0)
-    access.settings.local.forget()
+    access.settings.keys.forget()
     if search.catalog and search.exchange is not None:
         search.exchange().forget()
     return OK

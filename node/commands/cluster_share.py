@@ -8,11 +8,13 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.table import BY_NAME
+from node.proxy.peers.acceptor import Acceptor
 from node.registry.args import SYNTAX
 from node.registry.command import Command
 from node.registry.registry import CommandTable
 from node.registry.spec import (
     ADMIN,
+    ALLOW_BUSY,
     LOADING,
     NO_AUTH,
     NO_MULTI,
@@ -23,9 +25,10 @@ from node.registry.spec import (
     Route,
     command,
 )
-from node.resp.encode import array, bulk, bulks, integer
+from node.resp.encode import OK, array, bulk, bulks, integer
 
 _CHANGES = ADMIN | NOSCRIPT | NO_MULTI | LOADING | STALE
+_INTERNAL = NO_AUTH | NOSCRIPT | NO_MULTI | LOADING | STALE | SKIP_MONITOR | SKIP_SLOWLOG
 
 
 def _require_allowed(acl: Acl, client: Client, inner: Command, argv: list[bytes]) -> None:
@@ -93,6 +96,7 @@ def shared(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     return client.reply.map(
         [
             (bulk(b"digest"), bulk(local.digest.encode())),
+            (bulk(b"bus"), bulk(access.cluster.proofs.keyring.protection().encode())),
             (bulk(b"unsupported"), bulks(each.node_id.encode() for each in settings.lacking())),
             (bulk(b"entries"), array(rows)),
         ]
@@ -100,10 +104,44 @@ def shared(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
 
 
 @command(
-    b"_SETTINGS", arity=-1, group="cluster", since="9.0.0", complexity="O(N), N: entries",
-    flags=NO_AUTH | NOSCRIPT | NO_MULTI | LOADING | STALE | SKIP_MONITOR | SKIP_SLOWLOG,
+    b"CLUSTER|KEY", arity=-2, group="cluster", since="9.0.0", flags=_CHANGES | SKIP_MONITOR | SKIP_SLOWLOG,
+    complexity="O(1)", needs=(ClusterAccess, CommandTable, Acl), route=Route.CLUSTER_ONLY,
+)  # fmt: skip
+def key(access: ClusterAccess, table: CommandTable, acl: Acl, client: Client, argv: list[bytes]) -> bytes:
+    """Returns the cluster's secret key, or gives a node the key of the cluster that it is about to join."""
+    keys, inner = access.settings.keys, _subcommand(table, table.current_name(b"ACL") or b"ACL", b"SETUSER")
+    _require_allowed(acl, client, inner, [b"ACL", b"SETUSER", b""])
+    if len(argv) == 2:
+        return next(map(bulk, access.cluster.proofs.keyring.keys), client.reply.null)
+    if len(argv) > 3 or not argv[2]:
+        raise CommandError(SYNTAX)
+    keys.give(argv[2])
+    return OK
+
+
+@command(
+    b"_MEMBER", arity=-1, group="cluster", since="9.0.0", complexity="O(1)", flags=_INTERNAL | ALLOW_BUSY,
+    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+)  # fmt: skip
+def member(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
+    """Internal: two nodes prove to each other that they belong to the same cluster."""
+    return access.cluster.proofs.serve(client, argv[1:])
+
+
+@command(
+    b"_TRUNK", arity=1, group="cluster", since="9.0.0", complexity="O(1)", flags=_INTERNAL | ALLOW_BUSY,
+    needs=(ClusterAccess, Acceptor), route=Route.CLUSTER_ONLY,
+)  # fmt: skip
+def trunk(access: ClusterAccess, acceptor: Acceptor, client: Client, _argv: list[bytes]) -> bytes:
+    """Internal: makes a member's connection carry the requests that it forwards."""
+    acceptor.confirm_soon(access.cluster.proofs.of(client).node_id, client)
+    return b""
+
+
+@command(
+    b"_ENTRIES", arity=2, group="cluster", since="9.0.0", complexity="O(N), N: entries", flags=_INTERNAL,
     needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
 def exchange(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
-    """Internal: merges the users and settings of two nodes."""
-    return bulk(access.settings.exchange.serve(client, argv[1:]))
+    """Internal: merges the users and settings of two members."""
+    return bulk(access.settings.exchange.serve(client, argv[1]))

@@ -17,12 +17,10 @@ from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, rewritten, write_text
 from node.config.table import (
     BY_NAME,
-    CLUSTER_BUS_PORT_PROTECTED_MODE,
     CLUSTER_ENABLED,
     DIR,
     REPLICAOF,
     TABLE,
-    TLS_CLUSTER,
 )
 from node.engine.core.glob import glob_matches, shortened
 
@@ -53,7 +51,6 @@ class Config:
         self._hooks: dict[Directive[Any], list[Hook]] = {}
         self.answers: dict[tuple[object, ...], bytes] = {}  # CONFIG GET's cache; a change replaces it
         self.without_effect: dict[str, str] = {}  # such directives that are not at their default → warning
-        self.on_change_of((CLUSTER_BUS_PORT_PROTECTED_MODE, TLS_CLUSTER), self.check_bus_protection)
 
     def __getitem__(self, directive: Directive[T]) -> T:
         value: T = self._values[directive]
@@ -79,14 +76,6 @@ class Config:
         """Like `on_change` for a group: a CONFIG SET that changes several of them calls `hook` once."""
         for directive in directives:
             self._hooks.setdefault(directive, []).append(hook)
-
-    def check_bus_protection(self) -> None:
-        """Raises ConfigError if the cluster bus must be authenticated, and is not."""
-        if self[CLUSTER_ENABLED] and self[CLUSTER_BUS_PORT_PROTECTED_MODE] and not self[TLS_CLUSTER]:
-            raise ConfigError(
-                "cluster-bus-port-protected-mode needs tls-cluster yes, which authenticates the cluster bus. "
-                "If only trusted hosts can reach the bus port, set cluster-bus-port-protected-mode no"
-            )
 
     def resolve(self, path: str) -> str:
         """Resolve a directive's path relative to `dir`."""

@@ -26,7 +26,6 @@ from node.config.rewrite import SIGNATURE, read_text, write_text
 from node.config.table import (
     BUS_PORT_OFFSET,
     BY_NAME,
-    CLUSTER_BUS_PORT_PROTECTED_MODE,
     CLUSTER_DATABASES,
     CLUSTER_ENABLED,
     CLUSTER_PORT,
@@ -298,10 +297,6 @@ class _Reader:
             existing_databases(config[MAXMEMORY_PROTECTED_DATABASES], config[DATABASES])
         except ConfigError as error:
             raise ConfigFileError(error.reason, self.at.get(MAXMEMORY_PROTECTED_DATABASES)) from None
-        try:
-            config.check_bus_protection()
-        except ConfigError as error:
-            raise ConfigFileError(error.reason, self.at.get(CLUSTER_BUS_PORT_PROTECTED_MODE)) from None
         for port in (CLUSTER_PROXY_PORT, CLUSTER_PROXY_TLS_PORT):
             if config[port] and not config[CLUSTER_ENABLED]:
                 raise ConfigFileError(f"{port.name} needs cluster-enabled yes", self.at.get(port))

@@ -144,6 +144,7 @@ CLUSTER|FAILOVER [options=<FORCE | TAKEOVER>]
 CLUSTER|FLUSHSLOT slot:i [flush-type=<ASYNC | SYNC>]
 CLUSTER|FORGET node-id
 CLUSTER|GETKEYSINSLOT slot:i count:i
+CLUSTER|KEY [secret]
 CLUSTER|KEYSLOT key
 CLUSTER|LEAVE-PROXY-PORT milliseconds:i
 CLUSTER|SHARE command subcommand arg...
@@ -574,7 +575,9 @@ VSIM key:k format=<ELE | FP32 | VALUES> vector_or_element [WITHSCORES] [WITHATTR
 WAIT numreplicas:i timeout:i
 WAITAOF numlocal:i numreplicas:i timeout:i
 WATCH key:k...
-_SETTINGS [arg...]
+_ENTRIES message
+_MEMBER [word...]
+_TRUNK
 _PART milliseconds:i command argument...
 _RESERVE mode=<READ | WRITE | KEEP | SLOTS | FENCE | ARRIVALS | DRAIN | SEAL | UNFENCE> ms:i [key...]
 XACK key:k group id...

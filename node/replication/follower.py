@@ -390,8 +390,17 @@ class Follower:
         try:
             self._set_state(LinkState.HANDSHAKE)
             log.notice("Non blocking connect for SYNC fired the event.")
-            await greet(connection, self._introduction(), log, timeout_s)
+            is_proven = False
             if self.cluster is not None:
+                with trio.move_on_after(timeout_s) as waiting:
+                    is_proven = await self.cluster.log_in(connection, host, port)
+                if waiting.cancelled_caught:
+                    raise TimedOut(connection.peer, f"no answer within {timeout_s:g} s")
+            introduction = self._introduction()
+            await greet(
+                connection, introduction._replace(password=b"") if is_proven else introduction, log, timeout_s
+            )
+            if self.cluster is not None and not is_proven:
                 await identify(connection, self.cluster.primary_id, timeout_s)
             self._primary_lost_files = bool(self.files) and await has_lost_files(connection, timeout_s)
             await self._compare_data(connection, timeout_s)

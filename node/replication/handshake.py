@@ -1,10 +1,11 @@
 """The replica's handshake with its primary, up to the reply to PSYNC.
 
+    _MEMBER (only in a cluster: `node.cluster.proofs`)
     PING → +PONG (or an error that asks for a password)
-    AUTH [user] password → +OK
+    AUTH [user] password → +OK (unless the nodes have proved themselves)
     REPLCONF listening-port n, ip-address a, capa eof capa psync2, version v, set-cluster-node-id i → +OK
     each; errors there are not fatal
-    CLUSTER MYID → the id of our primary (only in a cluster)
+    CLUSTER MYID → the id of our primary (only in a cluster, and likewise)
     REPLCONF data-position p → +FOLLOW | +TAKEOVER | +KEEP (only with data to defend)
     PSYNC id offset [FAILOVER] → +FULLRESYNC id offset | +CONTINUE [id] | an error
 

@@ -1,4 +1,4 @@
-"""What ACL SETUSER, ACL DELUSER and CONFIG SET mean for the cluster's entries."""
+"""What ACL SETUSER, ACL DELUSER, ACL LOAD and CONFIG SET mean for the cluster's entries."""
 
 from __future__ import annotations
 
@@ -51,6 +51,24 @@ def delete_users(acl: Acl, names: Sequence[bytes]) -> Edit:
     require_deletable(names)
     values = {name_of(USER, name): DELETED for name in names}
     return Edit(lambda: Outcome(values, integer(len(acl.users.keys() & names))), lambda: dict.fromkeys(names))
+
+
+def load_users(acl: Acl) -> Edit:
+    """Makes the ACL file's users the cluster's. Raises CommandError.
+
+    `default` stays as it is if the file leaves it out, or the whole cluster would lose its password.
+    """
+    in_file = acl.users_in_file()
+
+    def users() -> dict[bytes, User | None]:
+        wanted = {name: in_file.get(name) for name in (acl.users.keys() - {DEFAULT}) | in_file.keys()}
+        return {name: user for name, user in wanted.items() if _rules(user) != _rules(acl.users.get(name))}
+
+    return Edit(lambda: Outcome({name_of(USER, name): _rules(user) for name, user in users().items()}), users)
+
+
+def _rules(user: User | None) -> str:
+    return DELETED if user is None else user.describe().decode("latin-1")
 
 
 def set_directives(config: Config, acl: Acl, args: Sequence[bytes], is_loading: Callable[[], bool]) -> Edit:

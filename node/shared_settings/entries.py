@@ -7,7 +7,7 @@ Entries are ordered by these fields:
 
     deleted_ns   the time of the user's latest deletion that the author knew. So a deletion beats every change
                  of the user that it has deleted, even a later one from the other side of a partition.
-    time_ns      the author's clock, but later than every entry that it knew (a hybrid logical clock)
+    time_ns      the author's clock, but later than the entries that it replaces
     node_id      breaks ties
 
 An entry is never removed, since a node that is down may still have an earlier one.
@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from hashlib import sha256
+from itertools import chain
 from typing import NamedTuple
 
 USER, DIRECTIVE, KEY = "user", "directive", "key"
@@ -59,7 +60,7 @@ def changed(
     known: Entries, values: Mapping[str, str | None], *, now_ns: int, node_id: str, author: str
 ) -> Entries:
     """Returns entries for the `values` that beat the `known` ones."""
-    time_ns = max(now_ns, 1 + max((entry.time_ns for entry in known.values()), default=0))
+    time_ns = max(now_ns, 1 + max((known[name].time_ns for name in values if name in known), default=0))
 
     def deleted_ns(name: str) -> int:
         return time_ns if is_deletion(name, values[name]) else known[name].deleted_ns if name in known else 0
@@ -78,7 +79,15 @@ def news(known: Entries, offered: Entries) -> Entries:
 
 def digest(entries: Entries) -> str:
     """Equal for equal states. It covers no values, so it may be shown to anybody."""
-    return sha256(repr(sorted((name, entry.version) for name, entry in entries.items())).encode()).hexdigest()
+    return digest_after("0", {}, entries)
+
+
+def digest_after(before: str, known: Entries, won: Entries) -> str:
+    """The digest of `known | won`, given that of `known`, in time that depends only on `won`."""
+    number = int(before, 16)
+    for name, entry in chain(won.items(), [(name, known[name]) for name in won if name in known]):
+        number ^= int.from_bytes(sha256(repr((name, entry.version)).encode()).digest())
+    return f"{number:064x}"
 
 
 def from_json(document: object) -> Entries:

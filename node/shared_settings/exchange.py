@@ -1,38 +1,38 @@
 """How two nodes merge their entries, over a connection from one to the other's client port.
 
-    _SETTINGS                              returns the listener's nonce
-    _SETTINGS caller-id nonce proofs       returns the listener's proof (`credentials.py`)
-    _SETTINGS message                      merges the caller's entries, and returns a message
+After the handshake of `node.cluster.proofs`, the dialler sends `_ENTRIES message`, and gets a message back.
+Each has its sender's digest. The listener adds all its entries if the two still differ after the merge.
 
-Each message has its sender's digest. The listener adds all its entries if the digests differ after the merge.
+A node that joins imposes nothing. The node with the higher `Standing` *welcomes* it: it ignores the other's
+entries, and makes entries for the users in which the two differ. The joiner then replaces its own.
 """
 
 from __future__ import annotations
 
-import hmac
 import json
 import secrets
+from enum import IntEnum
 from typing import NamedTuple
 
+import trio
+
 from gossip.member import Member
-from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.lines import LINK_NAME
-from node.client.locality import is_local
+from node.cluster.proofs import CannotProveError, Proven, UnprovenError, calling
 from node.cluster.service import Cluster
 from node.config.table import BIND_SOURCE_ADDR
 from node.context import NodeContext
 from node.resp import client as resp
-from node.shared_settings.credentials import MAC_BYTES, Seal, secrets_of
 from node.shared_settings.entries import Entries, from_json
 from node.shared_settings.local import LocalSettings
 from node.tls.contexts import Tls
 
-COMMAND = b"_SETTINGS"
+COMMAND = b"_ENTRIES"
 REPLY_TIMEOUT_S = 2.0
 STRANGER = "STRANGER"  # the code of an error
-_UNPROVEN = "the two nodes have neither masterauth nor an administrator's password in common"
+_NONCE_BYTES = 12
 
 
 class ExchangeError(Exception):
@@ -48,169 +48,178 @@ class StrangerError(ExchangeError):
 
 
 class UnsupportedError(ExchangeError):
-    """The node is Redis or Valkey."""
+    """The node is Redis, Valkey or 0.14."""
+
+
+class Standing(IntEnum):
+    """A node is SETTLED once it has welcomed another or has been welcomed."""
+
+    NEW = 0
+    HAS_SLOTS = 1
+    SETTLED = 2
 
 
 class Message(NamedTuple):
-    """`edits` and `errors` are as in `LocalSettings`; the error of a failed save has the empty name.
+    """`edits`, `errors` and `users` are as in `LocalSettings`. The error of a failed save has the empty name.
 
     With `only_if`, the listener merges nothing unless it has that digest.
     """
 
     digest: str
+    standing: int
     entries: Entries
+    is_whole: bool
     edits: dict[str, str]
     errors: dict[str, str]
-    only_if: str = ""
+    users: dict[str, str]
+    only_if: str
 
 
-def _message_of(local: LocalSettings, entries: Entries, only_if: str = "") -> bytes:
-    errors = local.errors() | ({"": local.save_error} if local.save_error else {})
-    edits = local.edits() if entries is local.entries else {}
-    return json.dumps(Message(local.digest, entries, edits, errors, only_if)).encode()
+def _crypt(key: bytes, nonce: bytes, text: bytes, head: bytes, *, decrypts: bool) -> bytes:
+    """Raises ValueError. The library takes 8 MB, so it is imported only once there is a secret to send."""
+    from cryptography.exceptions import InvalidTag
+    from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
+
+    cipher = ChaCha20Poly1305(key)
+    try:
+        return (cipher.decrypt if decrypts else cipher.encrypt)(nonce, text, head)
+    except InvalidTag:
+        raise ValueError("the message is not authentic") from None
 
 
-def _parse(text: bytes) -> Message:
+def _encode(message: Message, key: bytes) -> bytes:
+    """A line of JSON that anybody may see, and then the rest, if there is any."""
+    head = json.dumps([message.digest, message.standing, message.is_whole, message.only_if]).encode()
+    secret = message.entries, message.edits, message.errors, message.users
+    rest = json.dumps(secret).encode() if any(secret) else b""
+    if rest and key:
+        nonce = secrets.token_bytes(_NONCE_BYTES)
+        rest = nonce + _crypt(key, nonce, rest, head, decrypts=False)
+    return head + b"\n" + rest
+
+
+def _decode(text: bytes, key: bytes) -> Message:
     """Raises ValueError. Later releases may add fields."""
-    match json.loads(text):
-        case [str(digest), entries, dict(edits), dict(errors), str(only_if), *_]:
-            return Message(digest, from_json(entries), edits, errors, only_if)
+    head, _, rest = text.partition(b"\n")
+    if rest and key:
+        rest = _crypt(key, rest[:_NONCE_BYTES], rest[_NONCE_BYTES:], head, decrypts=True)
+    match json.loads(head), json.loads(rest or b"[{}, {}, {}, {}]"):
+        case (
+            [str(digest), int(standing), bool(is_whole), str(only_if), *_],
+            [entries, dict(edits), dict(errors), dict(users), *_],
+        ):
+            return Message(digest, standing, from_json(entries), is_whole, edits, errors, users, only_if)
     raise ValueError("the message is malformed")
 
 
 class Connection:
-    """To a node that has proved a secret. Its methods raise ExchangeError."""
+    """To a member that has proved itself. Its methods raise ExchangeError."""
 
-    def __init__(self, link: resp.Client, seal: Seal, local: LocalSettings) -> None:
-        self._link, self._seal, self._local = link, seal, local
+    def __init__(self, link: resp.Client, peer: Proven, exchange: Exchange) -> None:
+        self._link, self._peer, self._exchange = link, peer, exchange
 
     async def offer(self, entries: Entries, *, only_if: str = "") -> Message:
         """Sends entries, and merges those of the answer."""
-        sealed = await _call(self._link, self._seal.wrap(_message_of(self._local, entries, only_if)))
+        exchange, key = self._exchange, self._peer.key
         try:
-            answer = _parse(self._seal.unwrap(sealed))
+            reply = await self._link.call(COMMAND, _encode(exchange.message_of(entries, only_if), key))
+            answer = _decode(reply if isinstance(reply, bytes) else b"", key)
+        except resp.LinkError as error:
+            raise NoAnswerError(error.reason) from None
+        except resp.ReplyError as refused:
+            kind = StrangerError if refused.code == STRANGER else ExchangeError
+            raise kind(refused.text.removeprefix("ERR ")) from None
         except ValueError as error:
             raise ExchangeError(str(error)) from None
-        if answer.entries and not only_if:
-            self._local.merge(answer.entries, answer.edits)
+        if not only_if:
+            exchange.take(answer, self._peer.node_id)
         return answer
 
     async def equalize(self, entries: Entries | None = None) -> Message:
-        """Leaves both nodes with the entries of either. `entries` are those that the other surely lacks."""
+        """Leaves both nodes with the same entries. `entries` are those that the other surely lacks."""
         answer = await self.offer(entries or {})
-        return answer if answer.digest == self._local.digest else await self.offer(self._local.entries)
+        return answer if self._exchange.is_like(answer) else await self.offer(self._exchange.local.entries)
 
     async def aclose(self) -> None:
         await self._link.aclose()
 
 
-async def _call(link: resp.Client, *args: bytes) -> bytes:
-    try:
-        reply = await link.call(COMMAND, *args)
-    except resp.LinkError as error:
-        raise NoAnswerError(error.reason) from None
-    except resp.ReplyError as refused:
-        if refused.text.startswith("ERR unknown command"):
-            raise UnsupportedError("it cannot share users and settings") from None
-        kind = StrangerError if refused.code == STRANGER else ExchangeError
-        raise kind(refused.text.removeprefix("ERR ")) from None
-    if not isinstance(reply, bytes):
-        raise ExchangeError("its reply is malformed")
-    return reply
-
-
 class Exchange:
-    """Both ends of the protocol. `token` goes to the other members on the bus."""
+    """Both ends of the protocol."""
 
-    def __init__(
-        self, context: NodeContext, *, local: LocalSettings, acl: Acl, tls: Tls, cluster: Cluster
-    ) -> None:
+    def __init__(self, context: NodeContext, *, local: LocalSettings, tls: Tls, cluster: Cluster) -> None:
         self._config = context.config
-        self._local = local
-        self._acl = acl
+        self.local = local
         self._tls = tls
         self._cluster = cluster
-        self.token = secrets.token_hex(16).encode()
-        self._nonce_key = secrets.token_bytes(32)
-        self._proven: dict[Client, tuple[str, Seal]] = {}
-
-    def _seals(self, context: bytes, token: bytes, address: bytes) -> list[Seal]:
-        own = secrets_of(
-            self._config, self._acl, self._local.entries, token=token, is_local=is_local(address)
-        )
-        return [Seal(secret, context) for secret in own]
+        self._state = state = cluster.core.state
+        self.is_settled = bool(state.others() and state.slot_owners())
 
     @property
-    def _own_id(self) -> bytes:
-        return self._cluster.node_id
+    def standing(self) -> Standing:
+        return Standing.SETTLED if self.is_settled else Standing(bool(self._state.me.slots))
 
-    async def connect(self, member: Member, token: bytes) -> Connection:
-        """`token` is the member's, or empty if that is not known. Raises ExchangeError."""
+    def is_like(self, message: Message) -> bool:
+        return (message.digest, message.standing) == (self.local.digest, self.standing)
+
+    def message_of(self, entries: Entries, only_if: str = "") -> Message:
+        local, is_whole = self.local, entries is self.local.entries
+        errors = local.errors() | ({"": local.save_error} if local.save_error else {})
+        edits, users = local.edits() if is_whole else {}, {} if self.is_settled else local.users()
+        return Message(local.digest, self.standing, entries, is_whole, edits, errors, users, only_if)
+
+    def take(self, message: Message, sender: str) -> None:
+        local, ours, theirs = self.local, self.standing, message.standing
+        if ours == theirs != Standing.HAS_SLOTS:
+            local.merge(message.entries, message.edits)
+        elif (ours, sender) > (theirs, self._state.me.node_id):
+            self.is_settled = True
+            local.merge(local.entries_for(local.users_unlike(message.users), author=f"the join of {sender}"))
+        elif theirs == Standing.SETTLED and message.is_whole:
+            self.is_settled = True
+            local.replace(message.entries, message.edits)
+
+    async def connect(self, member: Member) -> Connection:
+        """Raises ExchangeError."""
         if member.node_id in self._cluster.cut or not member.ip:
             raise NoAnswerError("it cannot be reached")
+        port = member.port_of(second=self._cluster.core.settings.replicates_by_second_port)
+        local_host, tls = self._config[BIND_SOURCE_ADDR] or None, self._tls.to_primary()
         try:
             link = await resp.Client.connect(
-                member.ip,
-                member.port_of(second=self._cluster.core.settings.replicates_by_second_port),
-                timeout_s=REPLY_TIMEOUT_S,
-                local_host=self._config[BIND_SOURCE_ADDR] or None,
-                tls=self._tls.to_primary(),
+                member.ip, port, timeout_s=REPLY_TIMEOUT_S, local_host=local_host, tls=tls
             )
+            try:
+                with trio.fail_after(REPLY_TIMEOUT_S):
+                    peer = await self._cluster.proofs.prove(
+                        calling(link.stream), member.ip, port, member.node_id
+                    )
+                return Connection(link, peer, self)
+            except BaseException:
+                await link.aclose()
+                raise
         except resp.LinkError as error:
             raise NoAnswerError(error.reason) from None
-        try:
-            ours, theirs = secrets.token_hex(16).encode(), await _call(link)
-            context = b" ".join((self._own_id, member.node_id.encode(), ours, theirs))
-            seals = self._seals(context, token, link.peer.encode())
-            proof = await _call(link, self._own_id, ours, b"".join(each.callers_proof for each in seals))
-            for seal in seals:
-                if hmac.compare_digest(proof, seal.listeners_proof):
-                    return Connection(link, seal, self._local)
-            raise ExchangeError(_UNPROVEN)
-        except BaseException:
-            await link.aclose()
-            raise
+        except trio.TooSlowError:
+            raise NoAnswerError(f"no answer within {REPLY_TIMEOUT_S:g} s") from None
+        except UnprovenError as error:
+            raise (UnsupportedError if isinstance(error, CannotProveError) else ExchangeError)(
+                error
+            ) from None
 
-    # The listener
-
-    def serve(self, client: Client, args: list[bytes]) -> bytes:
+    def serve(self, client: Client, text: bytes) -> bytes:
         """Answers one request. Raises CommandError."""
-        nonce = hmac.digest(self._nonce_key, b"%d" % client.id, "sha256").hex().encode()
-        match args:
-            case []:
-                client.name = LINK_NAME  # so that a proxy port does not take it for an application
-                return nonce
-            case [caller_id, theirs, proofs] if client not in self._proven:
-                context = b" ".join((caller_id, self._own_id, theirs, nonce))
-                return self._admit(client, caller_id.decode("latin-1"), context, proofs)
-            case [sealed] if client in self._proven:
-                caller, seal = self._proven[client]
-                self._require_member(caller)
-                try:
-                    return seal.wrap(self._answer(_parse(seal.unwrap(sealed))))
-                except ValueError as error:
-                    raise CommandError(f"ERR {error}".encode()) from None
-        raise CommandError(b"ERR '_settings' is internal to the nodes of a cluster")
-
-    def _require_member(self, node_id: str) -> None:
-        if node_id not in self._cluster.core.state.members or node_id in self._cluster.cut:
+        peer, local = self._cluster.proofs.of(client), self.local
+        client.name = LINK_NAME  # so that a proxy port does not take it for an application
+        if peer.node_id not in self._state.members or peer.node_id in self._cluster.cut:
             raise CommandError(STRANGER.encode() + b" The caller is no member of this cluster")
-
-    def _admit(self, client: Client, caller: str, context: bytes, proofs: bytes) -> bytes:
-        self._require_member(caller)
-        given = [proofs[at : at + MAC_BYTES] for at in range(0, len(proofs), MAC_BYTES)]
-        for seal in self._seals(context, self.token, client.address):
-            if any(hmac.compare_digest(each, seal.callers_proof) for each in given):
-                self._proven[client] = caller, seal
-                client.trust()
-                return seal.listeners_proof
-        raise CommandError(b"ERR " + _UNPROVEN.encode())
-
-    def _answer(self, message: Message) -> bytes:
-        local = self._local
+        try:
+            message = _decode(text, peer.key)
+        except ValueError as error:
+            raise CommandError(f"ERR {error}".encode()) from None
         if message.only_if in ("", local.digest):
-            local.merge(message.entries, message.edits)
-        return _message_of(local, {} if message.digest == local.digest else local.entries)
-
-    def forget_closed(self) -> None:
-        self._proven = {client: each for client, each in self._proven.items() if client.is_connected}
+            self.take(message, peer.node_id)
+        is_done = self.is_like(message) or (
+            message.only_if and message.entries.items() <= local.entries.items()
+        )
+        return _encode(self.message_of({} if is_done else local.entries), peer.key)

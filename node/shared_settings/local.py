@@ -16,15 +16,19 @@ from node.acl.user import DEFAULT, User
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.config.directive import ConfigError
+from node.config.file import ConfigFileError, read_again
 from node.config.table import ACLFILE
 from node.context import NodeContext
 from node.shared_settings.directives import shareable
 from node.shared_settings.entries import (
+    DELETED,
     DIRECTIVE,
     KEY,
     USER,
     Entries,
+    changed,
     digest,
+    digest_after,
     is_deletion,
     name_of,
     news,
@@ -41,13 +45,22 @@ class LocalSettings:
     """This node's copy. `on_change` is called when its `digest` has changed."""
 
     def __init__(
-        self, context: NodeContext, *, saved: SavedSettings, acl: Acl, is_loading: Callable[[], bool]
+        self,
+        context: NodeContext,
+        *,
+        saved: SavedSettings,
+        acl: Acl,
+        node_id: Callable[[], str],
+        is_loading: Callable[[], bool],
     ) -> None:
         self._config = context.config
         self._log = context.log
-        self._saved = saved
+        self.saved = saved
         self._acl = acl
+        self._node_id = node_id
         self._is_loading = is_loading
+        self._key_names = {name for name in saved.entries if parts_of(name)[0] == KEY}
+        self.has_others_users = False  # another node's change of a user has arrived
         self.has_started = False  # the first load has ended
         self.digest = digest(saved.entries)
         self.save_error = ""
@@ -62,11 +75,21 @@ class LocalSettings:
 
     @property
     def entries(self) -> Entries:
-        return self._saved.entries
+        return self.saved.entries
 
     @property
     def is_loading(self) -> bool:
         return not self.has_started or self._is_loading()
+
+    def keys(self) -> Entries:
+        """The keys that have not been retired, the newest first."""
+        self._key_names = {name for name in self._key_names if self.entries[name].value}
+        names = sorted(self._key_names, key=lambda name: self.entries[name].version, reverse=True)
+        return {name: self.entries[name] for name in names}
+
+    def entries_for(self, values: Mapping[str, str | None], *, author: str) -> Entries:
+        now_ns = max([time.time_ns(), *[entry.time_ns + 1 for entry in self.keys().values()]])
+        return changed(self.entries, values, now_ns=now_ns, node_id=self._node_id(), author=author)
 
     # Entries that arrive
 
@@ -81,16 +104,20 @@ class LocalSettings:
         `edits` are the sender's. A node whose files have the same edit keeps it too, so that the files of a
         new node do not lose to a value that all the others have given up.
         """
-        saved = self._saved
+        saved = self.saved
         if not (won := news(saved.entries, offered)):
             return
         saved.files.read()
+        self.digest = digest_after(self.digest, saved.entries, won)
         saved.entries |= won
+        touched = [*won, *saved.pending, DEFAULT_USER]
         for name, entry in won.items():
             was_held = saved.held.pop(name, None) is not None
             saved.pending.pop(name, None)
             if parts_of(name)[0] == KEY:
+                self._key_names.add(name)
                 continue
+            self.has_others_users |= entry.node_id != self._node_id()
             what = (
                 "forgotten" if entry.value is None else "deleted" if is_deletion(name, entry.value) else "set"
             )
@@ -99,50 +126,62 @@ class LocalSettings:
             if entry.value is not None and not is_edited:
                 saved.pending[name] = ""
         self._apply(close)
-        self._changed()
+        self._changed(touched)
+
+    def replace(self, offered: Entries, edits: Mapping[str, str]) -> None:
+        """For a node that joins. Directives that it shared before return to the values of its own files."""
+        dropped = self.saved.in_force(DIRECTIVE).keys() - {REQUIREPASS}
+        if self.entries:
+            self.forget()
+        for name in dropped:
+            with suppress(CommandError, ConfigError, ConfigFileError):
+                directive = shareable(parts_of(name)[1])
+                text = directive.format(read_again(self._config).config[directive])
+                self._config.set_many([(directive.name.encode(), text)], is_loading=self.is_loading)
+        self.merge(offered, edits)
 
     def forget(self) -> None:
         """For a node that leaves its cluster. Its running users and settings last until it restarts."""
-        self._saved.entries, self._saved.held, self._saved.pending = {}, {}, {}
+        self.saved.entries, self.saved.held, self.saved.pending = {}, {}, {}
+        self.digest, self._key_names = digest({}), set()
         self._changed()
 
     def retry(self) -> None:
         """Repeats what has failed. A directive may have waited for a load, or for the slot map."""
-        pending = dict(self._saved.pending)
+        pending = dict(self.saved.pending)
         is_due = LOADING in pending.values() or time.monotonic() >= self._retry_s
         if pending and is_due and not self.is_loading:
             self._retry_s = time.monotonic() + RETRY_S
-            self._saved.files.read()
+            self.saved.files.read()
             self._apply(Client.close)
-        if self.save_error or pending != self._saved.pending:
-            self._save()
+        if self.save_error or pending != self.saved.pending:
+            self.save()
 
     def start(self) -> None:
         """Call once the node has loaded its data."""
         self.has_started = True
         self.retry()
 
-    def _changed(self) -> None:
-        self.digest = digest(self.entries)
-        self._save()
+    def _changed(self, names: Iterable[str] | None = None) -> None:
+        self.save(names)
         for callback in self.on_change:
             callback()
 
-    def _save(self) -> None:
+    def save(self, changed: Iterable[str] | None = None) -> None:
         try:
-            self._saved.write()
+            self.saved.write(changed)
             self.save_error = ""
         except OSError as error:
             if not self.save_error:
-                self._log.warning(f"Can't save {self._saved.path}: {error.strerror}")
-            self.save_error = f"it cannot save {self._saved.path.name}: {error.strerror}"
+                self._log.warning(f"Can't save {self.saved.path}: {error.strerror}")
+            self.save_error = f"it cannot save {self.saved.path.name}: {error.strerror}"
 
     def _apply(self, close: Callable[[Client], None]) -> None:
         """Users come last, since requirepass replaces the passwords of the default user."""
-        pending = self._saved.pending
+        pending = self.saved.pending
         directives = [name for name in pending if parts_of(name)[0] == DIRECTIVE]
-        if REQUIREPASS in directives and DEFAULT_USER in self._saved.held:
-            self._saved.put_off(DEFAULT_USER, "")
+        if REQUIREPASS in directives and DEFAULT_USER in self.saved.held:
+            self.saved.put_off(DEFAULT_USER, "")
         with suppress(CommandError, ConfigError):  # some are valid only together
             self._set_directives(directives)
         for name in sorted(pending, key=lambda each: parts_of(each)[0] == USER):
@@ -164,13 +203,13 @@ class LocalSettings:
 
     def _hold(self, names: Iterable[str]) -> None:
         for name in names:
-            self._saved.pending.pop(name, None)
-            self._saved.held[name] = self._saved.files.fingerprint(name)
+            self.saved.pending.pop(name, None)
+            self.saved.held[name] = self.saved.files.fingerprint(name)
 
     def _put_off(self, name: str, reason: str) -> None:
-        if reason not in (LOADING, self._saved.pending.get(name)):
+        if reason not in (LOADING, self.saved.pending.get(name)):
             self._log.warning(f"Can't apply the cluster's {name!a}: {reason}")
-        self._saved.put_off(name, reason)
+        self.saved.put_off(name, reason)
 
     def _text_of(self, name: str) -> bytes:
         return (self.entries[name].value or "").encode("latin-1")
@@ -184,9 +223,9 @@ class LocalSettings:
 
     def _amend(self, users: dict[bytes, User]) -> None:
         """Overrides the users that have just been read from the node's own files."""
-        if self._saved.held:
-            self._saved.files.read()
-        for name in self._saved.in_force(USER):
+        if self.saved.held:
+            self.saved.files.read()
+        for name in self.saved.in_force(USER):
             try:
                 user = self._user_of(name)
             except CommandError as refused:
@@ -203,7 +242,7 @@ class LocalSettings:
         A file that was written may give one by leaving a name out, as it did before. An edit of another kind
         has yet to be read.
         """
-        saved = self._saved
+        saved = self.saved
         if saved.held:
             saved.files.read()
         edited = [
@@ -218,7 +257,7 @@ class LocalSettings:
                 del saved.held[name]
                 self._log.notice(f"This node's own files have changed, and override the cluster's {name!a}")
         if edited:
-            self._save()
+            self.save()
 
     def edits(self) -> dict[str, str]:
         """The fingerprints of the names that this node's files override."""
@@ -228,12 +267,27 @@ class LocalSettings:
         """Comparable between nodes. A user's line is not: a node that saves it uses other words."""
         kind, subject = parts_of(name)
         if kind != USER:
-            return self._saved.files.fingerprint(name)
+            return self.saved.files.fingerprint(name)
         user = self._acl.users.get(subject)
         return "" if user is None else sha256(user.describe()).hexdigest()
 
+    def users(self) -> dict[str, str]:
+        """The fingerprints of the running users."""
+        return {name: self._edit_of(name) for name in (name_of(USER, each) for each in self._acl.users)}
+
+    def users_unlike(self, theirs: Mapping[str, str]) -> dict[str, str | None]:
+        """The values that would give another node our `users`, in addition to the entries that we have."""
+        ours, users = self.users(), self._acl.users
+        return {
+            name: users[parts_of(name)[1]].describe().decode("latin-1") if name in ours else DELETED
+            for name in ours.keys() | theirs.keys()
+            if parts_of(name)[0] == USER
+            and ours.get(name) != theirs.get(name)
+            and name not in self.saved.held
+        }
+
     def _is_released(self, name: str) -> bool:
-        return name not in self._saved.held and name not in self._saved.pending
+        return name not in self.saved.held and name not in self.saved.pending
 
     # Reports
 
@@ -247,11 +301,11 @@ class LocalSettings:
 
     def errors(self) -> dict[str, str]:
         """Why entries could not be applied, by name."""
-        return {name: reason for name, reason in self._saved.pending.items() if reason != LOADING}
+        return {name: reason for name, reason in self.saved.pending.items() if reason != LOADING}
 
     def state_of(self, name: str) -> str:
         """How one of the `values` compares with this node's: same, pending, edited or changed."""
-        if name in self._saved.pending:
+        if name in self.saved.pending:
             return "pending"
         return "same" if self._has_value(name) else "edited" if self._is_released(name) else "changed"
 

@@ -8,7 +8,6 @@ every change. It repeats an exchange with those whose digest differs, until that
 from __future__ import annotations
 
 import random
-import secrets
 import time
 from collections.abc import Callable, Sequence
 from contextlib import aclosing, suppress
@@ -18,13 +17,10 @@ from typing import NamedTuple
 import trio
 
 from gossip.member import Member
-from node.acl.service import Acl
 from node.cluster.notes import Greetings, Notes, Round
 from node.cluster.service import Cluster
 from node.context import NodeContext
-from node.shared_settings.credentials import is_open, keys_in
-from node.shared_settings.entries import KEY, changed, name_of
-from node.shared_settings.exchange import Connection, Exchange, ExchangeError, NoAnswerError, StrangerError
+from node.shared_settings.exchange import Exchange, ExchangeError, NoAnswerError, Standing, StrangerError
 from node.shared_settings.local import LocalSettings
 
 START_TIMEOUT_S = 1.0
@@ -34,20 +30,22 @@ REFUSED_S = 5.0
 BUS_TIMEOUT_MS = 500
 JOIN_TIMEOUT_MS, JOIN_PAUSE_MS = 1000, 25
 _GREETING, _ANSWER = b"?", b"!"
+_STANDINGS = {b"%d" % each: each for each in Standing}
+_OPEN, _CLOSED = b"open", b"closed"
 
 
 class _Heard(NamedTuple):
     """A peer's last note."""
 
-    run: int | None
     digest: str
-    token: bytes
+    standing: Standing
+    is_closed: bool
 
 
 class Peers:
-    """`lacking` has the members that have been up without answering: Redis and Valkey.
+    """`lacking` has the members that run 0.14. `hung` has those that have not answered on the bus.
 
-    A new node `is_joining` until it has the entries of a primary, or has waited too long. Then it calls
+    A new node `is_joining` until it has slots or has been welcomed, or has waited too long. Then it calls
     `on_joined`.
     """
 
@@ -57,7 +55,6 @@ class Peers:
         *,
         local: LocalSettings,
         exchange: Exchange,
-        acl: Acl,
         cluster: Cluster,
         notes: Notes,
     ) -> None:
@@ -65,7 +62,8 @@ class Peers:
         self._timers = context.timers
         self._local = local
         self._exchange = exchange
-        self._acl = acl
+        self._keyring = cluster.proofs.keyring
+        self._greeted_with = local.digest, False
         self._cluster = cluster
         self._notes = notes
         self._greetings = Greetings(notes)
@@ -77,12 +75,12 @@ class Peers:
         self._caught_up_s = -FRESH_S
         self._greets_soon = False
         self.lacking: set[str] = set()
+        self.hung: set[str] = set()
         self.is_joining = not cluster.core.state.slot_owners()
         self.on_joined: list[Callable[[], None]] = []
         self._asks_primary = False
         notes.on_note.append(self._take)
-        local.on_change.append(lambda: self._greetings.by_id.clear())
-        cluster.on_routes_changed.extend((self._greet_soon, self._follow_owners))
+        cluster.on_routes_changed.extend((self._greet_at_start, self._follow_owners))
 
     # Before the node serves
 
@@ -107,7 +105,7 @@ class Peers:
 
     def _follow_owners(self) -> None:
         if not self._cluster.core.state.slot_owners():
-            self.is_joining = True
+            self.is_joining, self._exchange.is_settled = True, False
         elif self.is_joining and not self._asks_primary:
             self._asks_primary = True
             self._timers.after(0, partial(self._ask_primary, JOIN_TIMEOUT_MS))
@@ -115,9 +113,8 @@ class Peers:
     def _ask_primary(self, left_ms: int) -> None:
         """It may not know this node yet, and then drops the greeting."""
         owners = self._cluster.core.state.slot_owners()
-        able = [each for each in owners if each.run != 0]
-        digests = {self._heard[each.node_id].digest for each in able if each.node_id in self._heard}
-        if left_ms > 0 and able and self._local.digest not in digests and not any(m.myself for m in able):
+        able = [each for each in owners if each.run != 0 and each.node_id not in self.lacking]
+        if left_ms > 0 and able and self._exchange.standing == Standing.NEW:
             self._send([each for each in able if each.run][:1], _GREETING)
             self._due.set()
             self._timers.after(JOIN_PAUSE_MS, partial(self._ask_primary, left_ms - JOIN_PAUSE_MS))
@@ -128,34 +125,66 @@ class Peers:
 
     # The bus
 
-    def _greet_soon(self) -> None:
+    def _greet_at_start(self) -> None:
         """A node that has started should not wait for the next second."""
-        if not (self._greets_soon or self._heard):
+        if not self._heard:
+            self.greet_soon()
+
+    def greet_soon(self) -> None:
+        if not self._greets_soon:
             self._greets_soon = True
             self._timers.after(0, self._greet)
 
     def _greet(self) -> None:
         self._greets_soon = False
+        if self._greeted_with != (now := (self._local.digest, self._keyring.is_open)):
+            self._greeted_with = now
+            self._greetings.by_id.clear()
         if due := self._greetings.take_due():
             self._send(due, _GREETING)
 
     def _send(self, members: Sequence[Member], kind: bytes) -> None:
-        self._notes.send(members, b" ".join((kind, self._local.digest.encode(), self._exchange.token)))
+        standing, access = b"%d" % self._exchange.standing, _OPEN if self._keyring.is_open else _CLOSED
+        self._notes.send(members, b" ".join((kind, self._local.digest.encode(), standing, access)))
 
     def _take(self, member: Member, payload: bytes) -> None:
-        kind, digest, token, *_ = *payload.split(b" ", 3), b"", b""
+        kind, digest, standing, access, *_ = *payload.split(b" ", 4), b"", b"", b""
         node_id = member.node_id
-        heard = self._heard[node_id] = _Heard(member.run, digest.decode("latin-1"), token)
-        self.lacking.discard(node_id)
+        self.hung.discard(node_id)
+        if standing in _STANDINGS:
+            self.lacking.discard(node_id)
+            heard = _Heard(digest.decode("latin-1"), _STANDINGS[standing], access == _CLOSED)
+            self._heard[node_id] = heard
+        else:  # Remove in 0.16
+            self.lacking.add(node_id)
+            self._heard.pop(node_id, None)
         if kind == _GREETING:
             self._send([member], _ANSWER)
         elif (greeting := self._greetings.by_id.get(node_id)) is not None:
             greeting.answered.set()
         for each in self._rounds:
             each.answered(node_id)
-        if heard.digest != self._local.digest and node_id not in self._differing:
+        if self._differs(node_id) and node_id not in self._differing:
             self._differing.add(node_id)
             self._due.set()
+
+    def _differs(self, node_id: str) -> bool:
+        """Whether an exchange is due. A node that is not settled looks for one that has slots."""
+        heard = self._heard.get(node_id)
+        return heard is not None and (
+            heard.digest != self._local.digest or (heard.standing > 0 and not self._exchange.is_settled)
+        )
+
+    def all_agree(self, *, are_closed: bool = False) -> bool:
+        """Whether all other Shoal nodes have our entries, or else whether all nodes have a password too."""
+        for member in self._cluster.core.state.others():
+            heard = self._heard.get(member.node_id)
+            if heard is None:
+                if are_closed or member.run != 0:
+                    return False
+            elif heard.digest != self._local.digest or (are_closed and not heard.is_closed):
+                return False
+        return True
 
     async def answers_on_bus(self, member: Member) -> bool:
         if not member.run:
@@ -169,47 +198,25 @@ class Peers:
             await asked.wait()
         finally:
             self._rounds.remove(asked)
+        self.hung.update(each.node_id for each in silent)
         return not silent
-
-    def _has_answered(self, member: Member) -> bool:
-        return member.node_id in self._heard and self._heard[member.node_id].run == member.run
 
     def every_second(self) -> None:
         state = self._cluster.core.state
         self._follow_owners()
         self._greet()
-        for member in state.others():
-            greeting = self._greetings.by_id.get(member.node_id)
-            if member.run == 0 or (greeting and greeting.sent > 1 and not self._has_answered(member)):
-                self.lacking.add(member.node_id)
-        for node_id in (self._heard.keys() | self.lacking) - state.members.keys():
+        for node_id in (self._heard.keys() | self.lacking | self.hung) - state.members.keys():
             self._heard.pop(node_id, None)
             self._refusals.pop(node_id, None)
             self.lacking.discard(node_id)
+            self.hung.discard(node_id)
         if self._differing:
             self._due.set()
-        elif self._heard and 0 in state.me.slots and not keys_in(self._local.entries):
-            self._create_key()
-
-    def _create_key(self) -> None:
-        """A cluster with passwords gets its key from the owner of slot 0, before any of them changes."""
-        if not is_open(self._acl.users.values()):
-            me = self._cluster.core.state.me.node_id
-            local = self._local
-            local.merge(changed(local.entries, new_key(), now_ns=time.time_ns(), node_id=me, author=""))
-            self._greet()
 
     # Exchanges
 
-    async def connect(self, member: Member) -> Connection:
-        """Raises ExchangeError."""
-        if not self._has_answered(member) and member.node_id not in self.lacking:
-            await self.answers_on_bus(member)
-        heard = self._heard.get(member.node_id)
-        return await self._exchange.connect(member, b"" if heard is None else heard.token)
-
     async def _equalize(self, member: Member) -> None:
-        async with aclosing(await self.connect(member)) as connection:
+        async with aclosing(await self._exchange.connect(member)) as connection:
             await connection.equalize()
 
     async def run(self) -> None:
@@ -223,8 +230,8 @@ class Peers:
 
     async def _settle(self, node_id: str) -> bool:
         """False if the exchange must be repeated. A node that returns is greeted anyway."""
-        member, heard = self._cluster.core.state.members.get(node_id), self._heard.get(node_id)
-        if member is None or member.unreachable or heard is None or heard.digest == self._local.digest:
+        member = self._cluster.core.state.members.get(node_id)
+        if member is None or member.unreachable or node_id in self.hung or not self._differs(node_id):
             return True
         reason, retry_s = self._refusals.get(node_id, ("", 0))
         if time.monotonic() < retry_s:
@@ -240,8 +247,3 @@ class Peers:
             return False
         self._refusals.pop(node_id, None)
         return True
-
-
-def new_key() -> dict[str, str]:
-    """Each key has a name of its own, so that no node loses the only one that another has."""
-    return {name_of(KEY, secrets.token_hex(8).encode()): secrets.token_hex(32)}

@@ -1,9 +1,14 @@
-"""The file in which a node keeps the cluster's users and settings: nodes.conf.settings, in JSON."""
+"""The file in which a node keeps the cluster's users and settings: nodes.conf.settings.
+
+Its first line is a JSON document. A long file gets a further line for each change, with only the names that
+it concerns, and is rewritten when these have become many.
+"""
 
 from __future__ import annotations
 
 import json
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 
 from node.base.folder import Folder, PathIn
@@ -16,6 +21,7 @@ from node.shared_settings.entries import DIRECTIVE, Entries, from_json, parts_of
 from node.shared_settings.own_files import OwnFiles
 
 SUFFIX = ".settings"
+SHORT_ENTRIES = 256
 
 
 class SavedSettingsError(Exception):
@@ -27,6 +33,7 @@ class SavedSettings:
 
     An entry is `pending` until it has been applied; that has the reason by name. Then it is `held`, with the
     fingerprint that its name had in the node's own files. An edit of these releases it, and it is in neither.
+    `ways_in` and `requires_proofs` belong to `node.shared_settings.keys`.
     """
 
     def __init__(self, config: Config) -> None:
@@ -36,6 +43,9 @@ class SavedSettings:
         self.entries: Entries = {}
         self.held: dict[str, str] = {}
         self.pending: dict[str, str] = {}
+        self.ways_in: list[str] = []
+        self.requires_proofs = False
+        self._lines_left = 0  # that may be appended
         self._config = config
         self.files.read()
         try:
@@ -51,19 +61,40 @@ class SavedSettings:
 
     def _read(self) -> None:
         with suppress(FileNotFoundError), open(self.path, "rb") as file:
-            document = json.load(file)
-            self.entries = from_json(document["entries"])
-            self.held, self.pending = dict(document["held"]), dict(document["pending"])
+            first, *changes = file.read().split(b"\n")
+            for document in map(json.loads, [first, *changes[:-1]]):  # the last is empty, or was cut off
+                entries = from_json(document["entries"])
+                for name in entries:
+                    self.held.pop(name, None)
+                self.entries |= entries
+                self.held |= dict(document["held"])
+                self.pending = dict(document["pending"])
+                self.ways_in = list(map(str, document.get("ways_in", self.ways_in)))
+                self.requires_proofs |= document.get("requires_proofs") is True
             if not {*self.held, *self.pending} <= self.entries.keys():
                 raise ValueError
 
-    def write(self) -> None:
-        """Raises OSError."""
-        if self.entries:
-            document = {"entries": self.entries, "held": self.held, "pending": self.pending}
-            write_text(os.fspath(self.path), json.dumps(document).encode())
+    def write(self, changed: Iterable[str] | None = None) -> None:
+        """Raises OSError. `changed` are the only names whose state differs from the last write."""
+        lines_left, self._lines_left = self._lines_left, 0
+        if changed is not None and lines_left and os.path.exists(self.path):
+            with open(self.path, "ab") as file:
+                file.write(self._line({name: self.entries[name] for name in changed if name in self.entries}))
+                file.flush()
+                os.fsync(file.fileno())
+            self._lines_left = lines_left - 1
+        elif self.entries:
+            line = self._line(self.entries, ways_in=self.ways_in, requires_proofs=self.requires_proofs)
+            write_text(os.fspath(self.path), line)
+            self._lines_left = len(self.entries) // 2 if len(self.entries) > SHORT_ENTRIES else 0
         elif os.path.exists(self.path):
             os.unlink(self.path)
+
+    def _line(self, entries: Entries, **more: object) -> bytes:
+        held = {name: self.held[name] for name in entries if name in self.held}
+        return (
+            json.dumps({"entries": entries, "held": held, "pending": self.pending, **more}).encode() + b"\n"
+        )
 
     def in_force(self, kind: str) -> dict[str, bytes]:
         """The held values of this kind whose names have not been edited in the node's own files."""

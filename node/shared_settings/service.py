@@ -9,8 +9,6 @@
 
 from __future__ import annotations
 
-import secrets
-import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack
 from functools import partial
@@ -23,24 +21,14 @@ from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
+from node.cluster.keyring import has_open_administrator
 from node.cluster.notes import Notes
 from node.cluster.service import Cluster
-from node.config.table import MASTERAUTH
 from node.context import NodeContext
 from node.resp.encode import error
 from node.shared_settings import edits
-from node.shared_settings.credentials import is_open, keys_in
 from node.shared_settings.edits import Edit, Outcome
-from node.shared_settings.entries import (
-    DIRECTIVE,
-    KEY,
-    USER,
-    Entries,
-    changed,
-    digest,
-    name_of,
-    parts_of,
-)
+from node.shared_settings.entries import Entries, digest_after, name_of
 from node.shared_settings.exchange import (
     Connection,
     Exchange,
@@ -49,11 +37,13 @@ from node.shared_settings.exchange import (
     StrangerError,
     UnsupportedError,
 )
+from node.shared_settings.keys import Keys, new_key
 from node.shared_settings.local import LocalSettings
-from node.shared_settings.peers import Peers, new_key
+from node.shared_settings.peers import Peers
 from node.tls.contexts import Tls
 
-_MASTERAUTH = name_of(DIRECTIVE, MASTERAUTH.name.encode())
+DOUBT_AFTER_S = 0.05
+"""A member that takes longer to connect is asked on the bus whether it hangs."""
 
 
 class Result(NamedTuple):
@@ -88,10 +78,9 @@ class SharedSettings:
         self._acl = acl
         self._cluster = cluster
         self.local = local
-        self.exchange = Exchange(context, local=local, acl=acl, tls=tls, cluster=cluster)
-        self.peers = Peers(
-            context, local=local, exchange=self.exchange, acl=acl, cluster=cluster, notes=notes
-        )
+        self.exchange = Exchange(context, local=local, tls=tls, cluster=cluster)
+        self.peers = Peers(context, local=local, exchange=self.exchange, cluster=cluster, notes=notes)
+        self.keys = Keys(local, self.peers, cluster)
         self._one_at_a_time = trio.Lock()
         self._nursery: trio.Nursery | None = None
 
@@ -103,7 +92,7 @@ class SharedSettings:
 
     def every_second(self) -> None:
         self.local.retry()
-        self.exchange.forget_closed()
+        self.keys.every_second()
         self.peers.every_second()
 
     def edit_of(self, command_name: bytes, args: list[bytes]) -> Edit:
@@ -113,6 +102,8 @@ class SharedSettings:
                 return edits.set_user(self._acl, args[0], args[1:])
             case b"ACL|DELUSER":
                 return edits.delete_users(self._acl, args)
+            case b"ACL|LOAD":
+                return edits.load_users(self._acl)
             case b"CONFIG|SET":
                 return edits.set_directives(self._config, self._acl, args, lambda: self.local.is_loading)
         raise CommandError(b"ERR Only ACL SETUSER, ACL DELUSER and CONFIG SET can be shared")
@@ -123,7 +114,7 @@ class SharedSettings:
         return Edit(lambda: Outcome({name_of(kind, subject): None}), users=dict)
 
     def lacking(self) -> list[Member]:
-        """The members that are known to be Redis or Valkey."""
+        """The members that are known to be Redis, Valkey or 0.14."""
         members = self._cluster.core.state.others()
         return [each for each in members if each.run == 0 or each.node_id in self.peers.lacking]
 
@@ -131,13 +122,27 @@ class SharedSettings:
         """Raises CommandError."""
         if lacking := self.lacking():
             raise CommandError(
-                b"ERR Node %b cannot share users and settings: it does not run Shoal. "
+                b"ERR Node %b cannot share users and settings: it runs another server or release. "
                 b"Use ctl, or each node's own port." % _address_of(lacking[0]).encode()
             )
 
     # Changes
 
-    def block_for(self, client: Client, edit: Edit) -> Block:
+    def change_users(self, client: Client, command_name: bytes, args: list[bytes]) -> bytes | Block:
+        """Runs a command of ACL that has come on the node's own port. Raises CommandError.
+
+        A transaction cannot wait for the other nodes, so they are greeted with the change afterwards.
+        """
+        edit = self.edit_of(command_name, args)
+        if not client.in_unit:
+            return self.block_for(client, edit, needs_all=False)
+        outcome = edit.make()
+        entries = self.local.entries_for(outcome.values, author=_author_of(client))
+        self.local.merge(entries, close=Client.close_after_reply)
+        self.peers.greet_soon()
+        return outcome.reply
+
+    def block_for(self, client: Client, edit: Edit, *, needs_all: bool = True) -> Block:
         """Makes a change for a client of the node's own port. It goes on if that client leaves."""
         assert self._nursery is not None, "the task starts before any client is served"
         block = Block(POSTPONED, None, lambda: b"", lambda: None, may_time_out=False)
@@ -145,7 +150,7 @@ class SharedSettings:
         async def serve() -> None:
             with self._clients.working_for([client]):
                 try:
-                    reply, ends_caller, _ = await self.change(client, edit)
+                    reply, ends_caller, _ = await self.change(client, edit, needs_all=needs_all)
                 except CommandError as refused:
                     reply, ends_caller = error(refused.text), False
                 if client.blocked is block:
@@ -158,7 +163,6 @@ class SharedSettings:
 
     async def change(self, caller: Client, edit: Edit, *, needs_all: bool = True) -> Result:
         """Raises CommandError if nothing has changed. With `needs_all`, every member must support this."""
-        author = f"{caller.user.decode('latin-1')} at {caller.address.decode('latin-1')}"
         closed: list[Client] = []
         async with self._one_at_a_time, AsyncExitStack() as stack:
             reach = _Reach()
@@ -166,7 +170,7 @@ class SharedSettings:
             if needs_all:
                 self.require_supported()
             self._require_all_for_first_password(edit, reach)
-            outcome, entries = await self._decide(edit, author, reach)
+            outcome, entries = await self._decide(edit, _author_of(caller), reach)
             self.local.merge(
                 entries, close=lambda each: closed.append(each) if each is caller else each.close()
             )
@@ -178,21 +182,26 @@ class SharedSettings:
 
     def _require_all_for_first_password(self, edit: Edit, reach: _Reach) -> None:
         """A node that missed it may have no secret to catch up with, and would stay open to everybody."""
-        missing = self._absent(reach)
-        users = self._acl.users
-        if (
-            missing
-            and is_open(users.values())
-            and not is_open(filter(None, {**users, **edit.users()}.values()))
-        ):
+        others, lacking = self._cluster.core.state.others(), self.lacking()
+        missing = [each for each in others if each not in reach.connections and each not in lacking]
+        if missing and self._closes(edit):
             raise CommandError(
                 b"ERR Node %b does not answer, and would stay open without a password. "
                 b"Start or remove it first." % _address_of(missing[0]).encode()
             )
 
+    def _closes(self, edit: Edit) -> bool:
+        """Whether no administrator will be left without a password, although there is one now."""
+        return self._cluster.proofs.keyring.is_open and not has_open_administrator(
+            [user for user in {**self._acl.users, **edit.users()}.values() if user]
+        )
+
     def _reachable(self) -> list[Member]:
         """Also those without a bus link, which a node that is loading lacks."""
-        return [each for each in self._cluster.core.state.others() if each.run != 0 and not each.unreachable]
+        others, hung = self._cluster.core.state.others(), self.peers.hung
+        return [
+            each for each in others if each.run != 0 and not each.unreachable and each.node_id not in hung
+        ]
 
     async def _with_each(
         self, members: Iterable[Member], reach: _Reach, step: Callable[[Member], Awaitable[None]]
@@ -216,7 +225,23 @@ class SharedSettings:
                 nursery.start_soon(one, member)
 
     async def _connect(self, reach: _Reach, stack: AsyncExitStack, member: Member) -> None:
-        connection = reach.connections[member] = await self.peers.connect(member)
+        async def give_up_if_hung() -> None:
+            await trio.sleep(DOUBT_AFTER_S)
+            if member.run and not await self.peers.answers_on_bus(member):
+                watching.cancel_scope.cancel()
+
+        failure: ExchangeError | None = None
+        async with trio.open_nursery() as watching:
+            watching.start_soon(give_up_if_hung)
+            try:
+                reach.connections[member] = await self.exchange.connect(member)
+            except ExchangeError as failed:
+                failure = failed
+            watching.cancel_scope.cancel()
+        if failure is not None:
+            raise failure
+        if (connection := reach.connections.get(member)) is None:
+            return
         stack.push_async_callback(connection.aclose)
         self.peers.lacking.discard(member.node_id)
         await connection.equalize()
@@ -224,36 +249,34 @@ class SharedSettings:
     async def _decide(self, edit: Edit, author: str, reach: _Reach) -> tuple[Outcome, Entries]:
         local, me = self.local, self._cluster.core.state.me.node_id
         while True:
+            key = new_key() if self._needs_key(edit) else {}
             outcome = edit.make()
-            values = {**outcome.values, **self._new_keys(outcome, reach)}
-            entries = changed(local.entries, values, now_ns=time.time_ns(), node_id=me, author=author)
+            entries = local.entries_for({**outcome.values, **key}, author=author)
             arbiter = min(reach.connections, key=lambda each: each.node_id, default=None)
             if not edit.depends_on_entries or arbiter is None or me < arbiter.node_id:
                 return outcome, entries
             accepted: list[Member] = []
-            propose = partial(self._propose, reach, dict(local.entries), entries, accepted)
+            digests = local.digest, digest_after(local.digest, local.entries, entries)
+            propose = partial(self._propose, reach, digests, entries, accepted)
             await self._with_each([arbiter], reach, propose)
             if accepted or arbiter not in reach.connections:  # it may have taken them before it failed
                 return outcome, entries
 
-    def _new_keys(self, outcome: Outcome, reach: _Reach) -> dict[str, str]:
-        """The holder of a removed password may know the keys. They stay only if an absent node needs them."""
-        if not keys_in(self.local.entries):
-            return new_key()
-        is_of_access = any(parts_of(name)[0] == USER or name == _MASTERAUTH for name in outcome.values)
-        if not is_of_access or self._absent(reach):
-            return {}
-        return {name: secrets.token_hex(32) for name in self.local.entries if parts_of(name)[0] == KEY}
-
-    def _absent(self, reach: _Reach) -> list[Member]:
-        return [each for each in self._cluster.core.state.others() if each not in reach.connections]
+    def _needs_key(self, edit: Edit) -> bool:
+        """Without a key, a node that misses a change of passwords would be locked out."""
+        return not self.local.keys() and (not self._cluster.proofs.keyring.is_open or self._closes(edit))
 
     async def _propose(
-        self, reach: _Reach, known: Entries, entries: Entries, accepted: list[Member], arbiter: Member
+        self,
+        reach: _Reach,
+        digests: tuple[str, str],
+        entries: Entries,
+        accepted: list[Member],
+        arbiter: Member,
     ) -> None:
-        """Offers `entries` that were made from the `known` ones. This node may have got others since."""
+        """Offers `entries` that lead from one digest to the other. This node may have got others since."""
         connection = reach.connections[arbiter]
-        if (await connection.offer(entries, only_if=digest(known))).digest == digest(known | entries):
+        if (await connection.offer(entries, only_if=digests[0])).digest == digests[1]:
             accepted.append(arbiter)
         else:
             await connection.equalize()
@@ -262,6 +285,10 @@ class SharedSettings:
         answer = await reach.connections[member].equalize(entries)
         if reason := _first_of(answer.errors, entries):
             reach.errors[member] = reason
+
+
+def _author_of(client: Client) -> str:
+    return (client.user + b" at " + client.address).decode("latin-1")
 
 
 def _first_of(errors: dict[str, str], entries: Entries) -> str:

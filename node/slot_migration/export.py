@@ -65,6 +65,7 @@ from node.config.special_kinds import BufferLimit
 from node.observe.python_heap import exempted
 from node.observe.stats import Stats
 from node.persistence.spool import Spool
+from node.resp.client import ReplyError
 from node.resp.encode import command
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
@@ -378,14 +379,15 @@ class Export:
         raise MigrationFailed("Timed out after too long with no interaction")
 
     async def _authenticate(self, stream: BufferedStream) -> None:
-        args = self._node.peers.credentials()
-        if not args:
-            return
+        if (member := self._node.peers.member(self.job.target)) is None:
+            raise MigrationFailed("Unable to connect to target node: target node not found")
         self._to(MigrationState.AUTHENTICATING)
-        await stream.send(command(args))
-        reply = await self._reply(stream)
-        if not reply.startswith("+"):
-            raise MigrationFailed(f"Failed to AUTH to target node: {reply}")
+        with trio.move_on_after(self._node.timeout_s()):
+            try:
+                return await self._node.peers.log_in(stream, member, fetches=False)
+            except ReplyError as refused:
+                raise MigrationFailed(f"Failed to AUTH to target node: {refused}") from None
+        raise MigrationFailed("Timed out after too long with no interaction")
 
     async def _establish(self, stream: BufferedStream) -> None:
         self._to(MigrationState.ESTABLISHING)

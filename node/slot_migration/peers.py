@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import re
 
+import trio
+
 from gossip.member import Member
 from gossip.node_lines import parse_slots, split_reply
 from gossip.slots import SlotSet
 from node.acl.logins import INTERNAL_USER
 from node.base.faults import Faults
+from node.cluster.proofs import UnprovenError, calling
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.config import Config
 from node.formats.rdb.primitives import RdbDialect
 from node.key_migration.targets import dialect_of_server
 from node.resp.client import Client, Reply, ReplyError
-from node.resp.stream import LinkError, TlsClient
+from node.resp.encode import command
+from node.resp.stream import BufferedStream, LinkError, TimedOut, TlsClient
 from node.tls.contexts import Tls
 
 TIMEOUT_S = 1.0
@@ -37,16 +41,21 @@ class Peers:
         member = self.member(node_id)
         return member is not None and bool(member.secret)
 
-    def credentials(self) -> list[bytes]:
-        """The AUTH command; empty without a password."""
+    async def log_in(self, stream: BufferedStream, member: Member, *, fetches: bool = True) -> None:
+        """Raises ReplyError, LinkError. Redis 8 lets a node that `fetches` slots log in with its secret."""
+        call, port = calling(stream), self.way_to(member)[0]
+        try:
+            if await self._cluster.proofs.log_in(call, member.ip, port, member.node_id):
+                return
+        except UnprovenError as refused:
+            raise ReplyError(str(refused)) from None
         user, password = self._config[directives.MASTERUSER], self._config[directives.MASTERAUTH]
-        if not password:
-            return []
-        return [b"AUTH", *([user] if user else []), password]
-
-    def login(self, member: Member) -> list[bytes]:
-        """Like `credentials`, but uses the secret with which Redis 8 nodes authenticate, if there is one."""
-        return [b"AUTH", INTERNAL_USER, member.secret.encode()] if member.secret else self.credentials()
+        if fetches and member.secret:
+            user, password = INTERNAL_USER, member.secret.encode()
+        if password:
+            reply = await call(command([b"AUTH", *([user] if user else []), password]))
+            if not reply.startswith(b"+"):
+                raise ReplyError(reply.decode("utf-8", "backslashreplace"))
 
     def secrets(self) -> set[bytes]:
         """The secrets with which Redis nodes may log in here."""
@@ -70,13 +79,14 @@ class Peers:
         port, tls = self.way_to(member)
         local_host = self.local_address()
         client = await Client.connect(member.ip, port, timeout_s=timeout_s, local_host=local_host, tls=tls)
-        if args := self.login(member):
-            try:
-                await client.call(*args)
-            except BaseException:
-                await client.aclose()
-                raise
-        return client
+        try:
+            with trio.move_on_after(timeout_s):
+                await self.log_in(client.stream, member)
+                return client
+            raise TimedOut(client.peer, f"no answer within {timeout_s:g} s")
+        except BaseException:
+            await client.aclose()
+            raise
 
     async def ask(self, node_id: str, *args: bytes, timeout_s: float = TIMEOUT_S) -> Reply | None:
         """A node's reply to a command; None if it is unreachable or returns an error."""

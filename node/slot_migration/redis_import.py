@@ -25,7 +25,7 @@ import trio
 
 from node.base.errors import CommandError
 from node.client.client import Client
-from node.resp.encode import command
+from node.resp.client import ReplyError
 from node.resp.request import RequestParser
 from node.resp.stream import BufferedStream, LinkError, connect
 from node.slot_migration import importing, protocol
@@ -131,12 +131,13 @@ class RedisImport(Import):
         self._streams.append(stream)
         if next_state is not None:
             self.job.move(next_state)
-        if args := peers.login(member):
-            await stream.send(command(args))
-            reply = await self._reply(stream)
-            if not reply.startswith("+"):
-                raise MigrationFailed(f"Error reply to AUTH from the source: {reply}")
-        return stream
+        with trio.move_on_after(self._host.timeout_s()):
+            try:
+                await peers.log_in(stream, member)
+                return stream
+            except ReplyError as refused:
+                raise MigrationFailed(f"Error reply to AUTH from the source: {refused}") from None
+        raise MigrationFailed("Timed out after too long with no interaction")
 
     async def _reply(self, stream: BufferedStream) -> str:
         with trio.move_on_after(self._host.timeout_s()):

@@ -82,8 +82,8 @@ CLUSTER_MACHINE_TIMEOUT = integer(
 CLUSTER_PORT = integer("cluster-port", 0, "Port of the bus; 0 is port + 10000.", high=65535, mutable=False)
 CLUSTER_BUS_PORT_PROTECTED_MODE = yes_no(
     "cluster-bus-port-protected-mode",
-    False,
-    "Refuse to run the bus without tls-cluster, which authenticates it.",
+    True,
+    "With a password, admit only nodes that prove the cluster's key. Redis and Valkey cannot.",
 )
 CLUSTER_REQUIRE_FULL_COVERAGE = yes_no(
     "cluster-require-full-coverage", True, "Refuse commands unless all slots are served."

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The *introduction* that opens a native link, and the client that it gets at the far end.
 
-It has a head, the user's name and any number of proofs (`node.proxy.peers.acceptor`).
+It has a head and the user's name. On a trunk with a `challenge`, proofs follow (`node.proxy.peers.former_login`).
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint64_t
@@ -43,7 +43,7 @@ cdef class Introductions:
         _put(head, DATABASE, IS_RESP3, database)
         _put(head, NAME_BYTES, HEAD_BYTES, len(name))
         cdef bytes plain = (<char*> head)[:HEAD_BYTES] + name
-        user = None if trunk is None else self._acl.users.get(name)
+        user = None if trunk is None or not trunk.challenge else self._acl.users.get(name)
         if user is None or (_is_open(user) and not client.password_hash):
             return plain
         return plain + self.proofs(trunk, client, user)
@@ -59,7 +59,7 @@ cdef class Introductions:
         user = self._acl.users.get((<const char*> head)[HEAD_BYTES:end])
         if user is None or origin_id <= 0:
             return _refuse(stream, CloseCode.UNKNOWN_USER)
-        if trunk is not None and not (_is_open(user) or self.is_proven(trunk, user, introduction[end:])):
+        if trunk is not None and trunk.challenge and not (_is_open(user) or self.is_proven(trunk, user, introduction[end:])):
             return _refuse(stream, CloseCode.UNPROVEN_LOGIN)
         if trunk is not None and database >= <size_t> len(trunk.databases):
             return _refuse(stream, CloseCode.UNKNOWN_DATABASE)

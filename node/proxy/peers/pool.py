@@ -16,20 +16,24 @@ from typing import NamedTuple
 
 import trio
 
+from gossip.member import Member
 from node.acl.user import DEFAULT
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.cluster.proofs import Call, UnprovenError
 from node.cluster.service import Cluster
 from node.config import table as directives
 from node.context import NodeContext
 from node.net.streams import CloseCode, Stream
 from node.proxy.forwarding.link import Link
 from node.proxy.forwarding.native_links import NativeLinks, ReadyLinks
-from node.proxy.peers.acceptor import LINKS, Acceptor, challenge_prefix
+from node.proxy.peers.acceptor import CONFIRMED, TRUNK, Acceptor
+from node.proxy.peers.former_login import LINKS
 from node.proxy.peers.refusals import UNPROVEN_LOGIN
 from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.silence import close_if_blocked
 from node.proxy.peers.topology import Address, Topology
+from node.resp.encode import command
 from node.resp.stream import RESERVE_CLAIM, LinkError, connect
 from node.tls.contexts import Tls
 from node.tls.socket import TlsSocket, take_over
@@ -152,25 +156,29 @@ class LinkManager(NativeLinks):
 
     async def _open_trunk(self, pool: LinkPool, node: Address, client: Client) -> None:
         """Opens a trunk, or learns that the node takes none. Raises NoLinkError."""
-        try:
-            self.requests.require(b"HELLO")  # the other node's error would quote a plain link's password
-        except CommandError as disabled:
-            raise NoLinkError(b"-%b\r\n" % disabled.text) from None
         link = await self._open_plain(pool, node, client)
-        try:
-            replies = await link.call(RESERVE_CLAIM + self.requests.encode(b"HELLO", b"2", LINKS), 1)
-            if replies is None:
+
+        async def call(request: bytes) -> bytes:
+            if (replies := await link.call(RESERVE_CLAIM + request, 1)) is None:
                 raise NoLinkError
-            if replies[0].startswith(b"-ERR Syntax error"):
+            return replies[0].removesuffix(b"\r\n")
+
+        try:
+            if (member := self.topology.member_at(node)) is None:
+                raise NoLinkError
+            self._cluster.order(lambda core, now_ms: core.watch_machine(member, now_ms))
+            challenge: bytes | None = b""
+            if not await self._cluster.proofs.log_in(call, *node, member.node_id):
+                challenge = await self._prove_as_before(link, member, call)
+            elif await call(command([TRUNK])) != CONFIRMED.rstrip():
+                raise NoLinkError
+            if challenge is None:
                 self._plain_until_ms[node] = self._clients.clock.update_steady() + PLAIN_MS
-            elif replies[0].startswith(b"-"):
-                raise NoLinkError(replies[0])
             else:
-                challenge = replies[0][1:-2]
-                await self._prove_membership(link, challenge)
+                self._cluster.replace_stuck_link(member)
                 trunk = self._trunks[node] = self._acceptor.make_trunk(link, challenge)
                 trunk.use_signals()
-        except OSError:
+        except (OSError, UnprovenError):
             raise NoLinkError from None
         finally:
             link.close()
@@ -179,27 +187,27 @@ class LinkManager(NativeLinks):
     def _local_host(self) -> str | None:
         return self._config[directives.BIND_SOURCE_ADDR] or None
 
-    async def _prove_membership(self, link: PoolLink, challenge: bytes) -> None:
-        """Repeats the challenge on the bus, which may lose it, until it is confirmed. Raises NoLinkError."""
-        answer: list[bytes] = []
-
-        def take(replies: list[bytes] | None) -> None:
-            answer.extend(replies or ())
-            answered.set()
-
-        member, answered = self.topology.member_at(link.node), trio.Event()
-        if member is None or link.closing or not challenge.startswith(challenge_prefix(member.node_id)):
-            raise NoLinkError
-        link.ask(b"", 1, take)
-        self._cluster.replace_stuck_link(member)
-        self._cluster.order(lambda core, now_ms: core.watch_machine(member, now_ms))
+    async def _prove_as_before(self, link: PoolLink, member: Member, call: Call) -> bytes | None:
+        """Returns the challenge that 0.14 has confirmed; None for Redis and Valkey. Raises NoLinkError."""
+        try:
+            self.requests.require(b"HELLO")  # the other node's error would quote a plain link's password
+        except CommandError as disabled:
+            raise NoLinkError(b"-%b\r\n" % disabled.text) from None
+        reply = await call(self.requests.encode(b"HELLO", b"2", LINKS))
+        if reply.startswith(b"-ERR Syntax error"):
+            return None
+        if link.closing or not reply.startswith(b"+%b %b " % (LINKS, member.node_id.encode())):
+            raise NoLinkError(reply + b"\r\n" if reply.startswith(b"-") else None)
+        answered = trio.Event()
+        link.ask(b"", 1, lambda _replies: answered.set())
         with trio.move_on_after(CONNECT_TIMEOUT_S):
-            while not answered.is_set():
-                self._cluster.order(lambda core, now_ms: core.send_note([member], challenge, now_ms))
+            while not answered.is_set():  # the bus may lose it
+                self._cluster.order(lambda core, now_ms: core.send_note([member], reply[1:], now_ms))
                 with trio.move_on_after(RETRY_S):
                     await answered.wait()
-        if link.closing or not answer:
+        if link.closing or not answered.is_set():
             raise NoLinkError
+        return reply[1:]
 
     async def _open_plain(self, pool: LinkPool, node: Address, client: Client) -> PoolLink:
         link = self._new_link(pool, node, client)
