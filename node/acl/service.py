@@ -118,6 +118,7 @@ class Acl(Logins):
         self._clock = context.clock
         self._clients = context.clients
         self.on_change: list[Callable[[], None]] = []  # users, or the meaning of their rules, changed
+        self.on_set: list[Callable[[User], None]] = []
         self.on_read: list[Callable[[dict[bytes, User]], None]] = []  # may change the users from the files
         self.on_loaded: list[Callable[[], None]] = []
         self.on_saved: list[Callable[[], None]] = []
@@ -359,6 +360,7 @@ class Acl(Logins):
                 self._expel(name, close)
             return
         before, self.users[name] = self.users.get(name), user
+        _call_each(self.on_set, user)
         self._changed()
         if before is not None:
             self._user_changed(before, user, close)

@@ -35,14 +35,14 @@ NOTHING = b""
 PASSWORDS_MAX = 16  # each costs 20 ms once
 
 
-def _may_run(user: User, command: bytes) -> bool:
+def may_run(user: User, command: bytes) -> bool:
     return user.enabled and any(each.commands.allows_named(command) for each in user.selectors)
 
 
 def administrators(users: Collection[User]) -> list[User]:
     """The users who may change users, and so can do anything; if there are none, those who may add nodes."""
-    found = [user for user in users if _may_run(user, b"ACL|SETUSER")]
-    return found or [user for user in users if _may_run(user, b"CLUSTER|MEET")]
+    found = [user for user in users if may_run(user, b"ACL|SETUSER")]
+    return found or [user for user in users if may_run(user, b"CLUSTER|MEET")]
 
 
 def has_open_administrator(users: Collection[User]) -> bool:
@@ -79,7 +79,7 @@ class Keyring:
         if not masterauth:
             return hashes
         given, user = password_hash(masterauth), self._acl.users.get(self._config[MASTERUSER] or DEFAULT)
-        counts = not self.keys or (user is not None and given in user.passwords and _may_run(user, b"PSYNC"))
+        counts = not self.keys or (user is not None and given in user.passwords and may_run(user, b"PSYNC"))
         return list(dict.fromkeys([given, *hashes])) if counts else hashes
 
     @property

@@ -96,9 +96,9 @@ def shared(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     return client.reply.map(
         [
             (bulk(b"digest"), bulk(local.digest.encode())),
-            (bulk(b"bus"), bulk(access.cluster.proofs.keyring.protection().encode())),
             (bulk(b"unsupported"), bulks(each.node_id.encode() for each in settings.lacking())),
             (bulk(b"entries"), array(rows)),
+            (bulk(b"bus"), bulk(access.cluster.proofs.keyring.protection().encode())),
         ]
     )
 

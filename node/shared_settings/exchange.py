@@ -152,8 +152,13 @@ class Exchange:
         self.local = local
         self._tls = tls
         self._cluster = cluster
-        self._state = state = cluster.core.state
-        self.is_settled = bool(state.others() and state.slot_owners())
+        self._state = cluster.core.state
+        self.is_settled = False
+        self.insist()
+
+    def insist(self) -> None:
+        """A member that restarts or makes a change keeps its entries, even if nobody has welcomed it."""
+        self.is_settled = self.is_settled or bool(self._state.others() and self._state.slot_owners())
 
     @property
     def standing(self) -> Standing:

@@ -9,6 +9,9 @@ from __future__ import annotations
 
 import secrets
 
+from node.acl.service import Acl
+from node.acl.user import User
+from node.cluster.keyring import may_run
 from node.cluster.service import Cluster
 from node.shared_settings.entries import KEY, name_of
 from node.shared_settings.local import LocalSettings
@@ -23,13 +26,19 @@ def new_key() -> dict[str, str | None]:
 
 
 class Keys:
-    def __init__(self, local: LocalSettings, peers: Peers, cluster: Cluster) -> None:
+    def __init__(self, local: LocalSettings, peers: Peers, cluster: Cluster, acl: Acl) -> None:
         self._local, self._peers, self._cluster = local, peers, cluster
         self._keyring = cluster.proofs.keyring
         self._keyring.requires_proofs = local.saved.requires_proofs
         self._given: list[bytes] = []
         self._follow()
+        self._since: set[str] = set()  # the ways in that have been added since the last look
         local.on_change.append(self._follow)
+        acl.on_set.append(self._note)
+
+    def _note(self, user: User) -> None:
+        if may_run(user, b"ACL|SETUSER"):
+            self._since.update([_OPEN] if user.no_password else map(bytes.decode, user.passwords))
 
     def _follow(self) -> None:
         own = [(entry.value or "").encode() for entry in self._local.keys().values()]
@@ -50,7 +59,8 @@ class Keys:
         local, saved, keyring = self._local, self._local.saved, self._keyring
         is_keeper, is_open, keys = 0 in self._cluster.core.state.me.slots, keyring.is_open, local.keys()
         ways_in = {_OPEN} if is_open else {each.decode() for each in keyring.passwords}
-        has_lost_one = not is_open and not ways_in >= set(saved.ways_in)
+        has_lost_one = not is_open and not ways_in >= {*saved.ways_in, *self._since}
+        self._since = set()
         was_told, local.has_others_users = local.has_others_users, False  # then their author adds the key
         if (keys and has_lost_one and (is_keeper or not was_told)) or (is_keeper and not (keys or is_open)):
             local.merge(local.entries_for(new_key(), author=""))

@@ -80,7 +80,7 @@ class SharedSettings:
         self.local = local
         self.exchange = Exchange(context, local=local, tls=tls, cluster=cluster)
         self.peers = Peers(context, local=local, exchange=self.exchange, cluster=cluster, notes=notes)
-        self.keys = Keys(local, self.peers, cluster)
+        self.keys = Keys(local, self.peers, cluster, acl)
         self._one_at_a_time = trio.Lock()
         self._nursery: trio.Nursery | None = None
 
@@ -137,6 +137,7 @@ class SharedSettings:
         if not client.in_unit:
             return self.block_for(client, edit, needs_all=False)
         outcome = edit.make()
+        self.exchange.insist()
         entries = self.local.entries_for(outcome.values, author=_author_of(client))
         self.local.merge(entries, close=Client.close_after_reply)
         self.peers.greet_soon()
@@ -167,6 +168,7 @@ class SharedSettings:
         async with self._one_at_a_time, AsyncExitStack() as stack:
             reach = _Reach()
             await self._with_each(self._reachable(), reach, partial(self._connect, reach, stack))
+            self.exchange.insist()
             if needs_all:
                 self.require_supported()
             self._require_all_for_first_password(edit, reach)

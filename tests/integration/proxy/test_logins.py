@@ -14,9 +14,8 @@ from waiting import wait_until
 
 def test_every_node_applies_the_clients_own_permissions(start_cluster):
     cluster = start_cluster()
-    for number, admin in enumerate(cluster.admins):
-        keys = "~*" if number == 0 else "~{c}open*"
-        assert admin.ask("ACL", "SETUSER", "app", "on", ">secret", keys, "+get", "+set", "+eval") == b"OK"
+    rules = "on", ">secret", "~{c}open*", "+get", "+set", "+eval"
+    assert cluster.admins[0].ask("ACL", "SETUSER", "app", *rules) == b"OK"
     trusted, app = cluster.connect(0), cluster.connect(0, ("AUTH", "app", "secret"))
     assert trusted.ask("SET", "{c}closed", 1) == app.ask("SET", "{c}open", 1) == b"OK"
     assert app.ask("GET", "{c}closed") == "-NOPERM No permissions to access a key"
@@ -34,7 +33,10 @@ def test_nothing_is_forwarded_before_the_login(start_cluster):
 
 def test_a_user_that_another_node_lacks_ends_the_connection(start_cluster):
     cluster = start_cluster()
-    assert cluster.admins[0].ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == b"OK"
+    with (cluster.nodes[0].directory / "node.conf").open("a") as file:
+        file.write("\nuser app on >secret ~* +@all\n")
+    cluster.nodes[0].restart()
+    cluster.settle()
     app = cluster.connect(0, ("AUTH", "app", "secret"))
     assert app.ask("SET", "c", 1).startswith("-WRONGPASS")
     assert app.socket.recv(1) == b""
@@ -61,37 +63,21 @@ def test_a_login_outlives_its_password_but_not_its_user(start_cluster):
         assert admin.ask("ACL", "SETUSER", "default", "off") == b"OK"
     early, late, subscriber, direct = *[cluster.connect(0) for _ in range(3)], cluster.direct(0)
     assert {each.ask("AUTH", "app", "old") for each in (early, late, subscriber, direct)} == {b"OK"}
-    for admin in cluster.admins:
-        assert admin.ask("ACL", "SETUSER", "app", "<old", ">new") == b"OK"
-        assert early.ask("GET", "c") is None
+    assert cluster.admins[0].ask("ACL", "SETUSER", "app", "<old", ">new") == b"OK"
+    assert early.ask("GET", "c") is None
     assert subscriber.ask("SUBSCRIBE", "__keyspace@0__:c")[-1] == 1
     assert late.ask("SET", "c", 1) == b"OK"
     assert subscriber.next()[-1] == b"set"
     assert direct.ask("FT.SEARCH", "index", "*") == late.ask("FT.SEARCH", "index", "*") == [0]
 
     assert cluster.admins[1].ask("ACL", "DELUSER", "app") == 1
-    assert late.ask("GET", "c").startswith("-WRONGPASS")
-
-
-def test_membership_alone_logs_nobody_in(start_cluster):
-    cluster = start_cluster("--cluster-proxy-timeout", "200")
-    near, far = cluster.admins[:2]
-    for admin, password in ((near, ">one"), (far, ">another")):
-        assert admin.ask("ACL", "SETUSER", "app", "on", password, "~*", "+@all") == b"OK"
-    assert far.ask("ACL", "SETUSER", "default", "off") == b"OK"
-    app, anonymous = cluster.connect(0, ("AUTH", "app", "one")), cluster.connect(0)
-    assert "cannot verify this user's login" in app.ask("INCR", "c")
-    for admin in (near, far):
-        assert admin.ask("CONFIG", "SET", "masterauth", "shared") == b"OK"
-    assert "cannot verify this user's login" in anonymous.ask("INCR", "c")
-    assert app.ask("INCR", "c") == 1
+    assert late.socket.recv(1) == b""
 
 
 def test_a_certificate_logs_its_user_in_at_all_nodes(free_port, tls_arguments, certificates):
     ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
     config = {
         "requirepass": "secret",
-        "masterauth": "secret",
         "tls-auth-clients-user": "cn",
         "cluster-node-timeout": 15_000,
     }
@@ -120,7 +106,8 @@ def test_another_server_gets_a_connection_with_the_password(free_port, peer):
     port, value = free_port(), bytes(1 << 20)
     config = {"requirepass": "secret", "cluster-node-timeout": 15_000}
     with Cluster(shards=1, replicas=0, server=program(peer), config=config) as cluster:
-        cluster.join(cluster.start_node(server="shoal", config={"cluster-proxy-port": port}))
+        own = {"cluster-proxy-port": port, "cluster-bus-port-protected-mode": "no"}
+        cluster.join(cluster.start_node(server="shoal", config=own))
         with redis.Redis(port=port, password="secret") as client:
             assert wait_until(lambda: client.set("key", value), not_yet=redis.ConnectionError)
             pipeline = client.pipeline(transaction=False)

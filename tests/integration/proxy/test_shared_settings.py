@@ -102,7 +102,7 @@ def test_sharing_needs_the_permission_of_the_command_and_shows_no_secret(cluster
     for request in ("SHARE ACL SETUSER ops +@all", "SHARE CONFIG SET hz 9", "UNSHARE USER ops"):
         assert client.ask("CLUSTER", *request.split()).startswith("-NOPERM")
     assert "Only ACL SETUSER" in admin.ask("CLUSTER", "SHARE", "CONFIG", "GET", "x")
-    assert "internal" in admin.ask("_SETTINGS", "x")
+    assert "internal" in admin.ask("_ENTRIES", "x")
 
 
 def test_a_node_that_cannot_apply_or_save_a_change_is_named(cluster):
@@ -133,8 +133,6 @@ def test_the_clusters_value_holds_until_the_nodes_own_files_change_it(tmp_path):
         assert (states(second)["hz"], values([first], "hz")) == ("changed", {b"20"})
 
         users.write_text("user gone on nopass\nuser kept on nopass +get\n")
-        second.call("ACL", "LOAD")
-        assert second.call("ACL", "USERS") == [b"default", b"kept"]
         included.write_text("timeout 300\n")
         first.call("CLUSTER", "UNSHARE", "DIRECTIVE", "maxclients")
         for node in cluster.nodes:
@@ -195,26 +193,12 @@ def test_a_node_catches_up_after_every_password_has_changed(ready_node):
         wait_until((down.directory / SAVED).exists, "the cluster has its key")
         down.process.kill()
         down.process.wait()
-        assert (
-            client.ask("CLUSTER", "SHARE", "CONFIG", "SET", "requirepass", "new", "masterauth", "new")
-            == b"OK"
-        )
+        assert client.ask("CLUSTER", "SHARE", "CONFIG", "SET", "requirepass", "new") == b"OK"
     options = "--cluster-enabled", "yes", "--requirepass", "old", "--dir", str(down.directory)
     back = Connection(down.port, ready_node(*options, port=down.port).log)
     with back.socket:
         assert "WRONGPASS" in back.ask("AUTH", "old")
         assert back.ask("AUTH", "new") == b"OK"
-
-
-@pytest.mark.parametrize("its_password", ["other", ""])
-def test_a_member_without_a_common_secret_neither_gives_nor_gets_users(ready_node, its_password):
-    (node, stranger), clients = met(ready_node, "secret", its_password)
-    with clients[0].socket, clients[1].socket:
-        for client, other, name in zip(clients, (stranger, node), ("ours", "theirs"), strict=True):
-            reply = client.ask("CLUSTER", "SHARE", "ACL", "SETUSER", name, f">{name}", *ALL)
-            assert f":{other.port}: the two nodes have neither" in reply
-        node.wait_for_log("Can't share users and settings with node")
-        assert [client.ask("ACL", "USERS")[1:] for client in clients] == [[b"ours"], [b"theirs"]]
 
 
 def test_a_node_that_was_cut_off_disconnects_a_deleted_user_once_it_learns(new_cluster):

@@ -44,6 +44,7 @@ async def running(
         rest_s=lambda: rest_s,
         source_address=str,
         secure=secure,
+        proofs=Mock(keyring=Mock(keys=[], passwords=[])),  # a node without a password
         warn=events.warn,
         serve_in=loop.call_bus_in,
     )
@@ -82,8 +83,9 @@ async def sent_by(nursery: trio.Nursery, send: Mock, frames: int) -> None:
     """Sends frames in one turn, on a link whose socket has this `send`."""
     events, listener = Mock(), socket.create_server(("127.0.0.1", 0))
     links = await running(nursery, events, [listener], lambda peer, **_: Stalling(peer, send))
-    with socket.create_connection(listener.getsockname()):
-        await wait_until_async(lambda: events.accepted.called, "the link is accepted")
+    with socket.create_connection(listener.getsockname()) as peer:
+        peer.sendall(wire.encode(NEWS))
+        await wait_until_async(lambda: events.received.called, "the link is open")
         for _ in range(frames):
             links.send(1, NEWS)
         links.flush()

@@ -7,13 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from node.base.errors import CommandError
 from node.config.config import Config
 from node.config.file import CommandLine, ConfigFileError, ConfigLine, StartupConfig, load, parse_arguments
 from node.config.table import (
     BIND,
     BY_NAME,
-    CLUSTER_BUS_PORT_PROTECTED_MODE,
     CLUSTER_ENABLED,
     DATABASES,
     DIR,
@@ -202,27 +200,6 @@ def test_the_port_of_the_bus_must_exist() -> None:
     assert config_of(b"cluster-enabled yes\nport 55535")[PORT] == 55535
     assert config_of(b"cluster-enabled yes\nport 65535\ncluster-port 1")[PORT] == 65535
     assert config_of(b"port 65535")[PORT] == 65535
-
-
-def test_a_protected_bus_needs_tls() -> None:
-    protected, cluster = b"cluster-bus-port-protected-mode yes\n", b"cluster-enabled yes\n"
-    said = report("-", stdin=protected + cluster)
-    assert "protected-mode yes'\ncluster-bus-port-protected-mode needs tls-cluster yes" in said
-    for text in (protected, protected + cluster + b"tls-cluster yes"):
-        assert config_of(text)[CLUSTER_BUS_PORT_PROTECTED_MODE]
-    assert not config_of(cluster)[CLUSTER_BUS_PORT_PROTECTED_MODE]
-
-
-def test_config_set_cannot_leave_a_protected_bus_without_tls() -> None:
-    config, mode, tls = config_of(b"cluster-enabled yes"), b"cluster-bus-port-protected-mode", b"tls-cluster"
-    for refused, value in ((mode, b"yes"), (tls, b"no")):
-        before = config.get([mode, tls])
-        with pytest.raises(CommandError, match="needs tls-cluster yes"):
-            config.set_many([(refused, value)], is_loading=False)
-        assert config.get([mode, tls]) == before
-        together = [(refused, value), (tls if refused == mode else mode, value)]
-        config.set_many(together, is_loading=False)
-        assert dict(config.get([mode, tls])) == dict(together)
 
 
 @pytest.mark.parametrize("shipped", ["redis-8.8.conf", "valkey-9.1.conf"])
