@@ -24,7 +24,7 @@ import select
 import socket
 import sys
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from operator import itemgetter
 from typing import Protocol
@@ -117,7 +117,7 @@ class Bus:
         self._openings: dict[BusLink, Opening] = {}
         self._meetings: set[LinkId] = set()
         self._warn = warn
-        self._warned: dict[str, str] = {}  # by peer: why the last handshake failed
+        self._warned: dict[Hashable, str] = {}  # by peer: why the last handshake failed
         self._handshakes = 0  # of accepted connections
         self._listeners: dict[int, socket.socket] = {}  # by descriptor
         self._is_accepting = False
@@ -426,23 +426,22 @@ class Bus:
             self._serve_in(0)
 
     def _prove(self, link: BusLink, step: Callable[[], bool], inbox: list[Report]) -> None:
-        failure = ""
         try:
             if not step():
                 return
         except (OSError, UnprovenError) as failed:
-            failure = str(failed) if isinstance(failed, UnprovenError) else ""
             self._poll_for(link, 0)
             inbox.append((0, partial(self._end, link)))
-        else:
-            received = self._openings.pop(link).received
-            link.begin(received)
-            self._write(link)
-            if received:
-                self._unread.add(link)
-        if failure:
-            self._proofs.count_refusal()
-            self._log_failure(f"on the bus: refused the node at {link.address[0]}", failure)
+            if isinstance(failed, UnprovenError):
+                self._proofs.count_refusal()
+                what = f"on the bus: refused the node at {link.address[0]}"
+                self._log_failure(what, str(failed), key=(what, str(failed), time.monotonic() // 60))
+            return
+        received = self._openings.pop(link).received
+        link.begin(received)
+        self._write(link)
+        if received:
+            self._unread.add(link)
 
     def end_slow_openings(self) -> None:
         """Call now and then. The core replaces its own links, but leaves the accepted ones alone."""
@@ -555,14 +554,15 @@ class Bus:
             return await _do_handshake(peer)
         return f"no TLS handshake within {self._timeout_s():g} s"
 
-    def _log_failure(self, what: str, failure: str) -> None:
+    def _log_failure(self, what: str, failure: str, key: Hashable = None) -> None:
         """Warns of a failure only if it differs from the last one, since links are retried constantly."""
+        key = key or what
         if not failure:
-            self._warned.pop(what, None)
-        elif self._warned.get(what) != failure:
+            self._warned.pop(key, None)
+        elif self._warned.get(key) != failure:
             if len(self._warned) >= WARNED_MAX:
                 self._warned.clear()
-            self._warned[what] = failure
+            self._warned[key] = failure
             self._warn(f"Error {what}: {failure}")
 
 

@@ -67,8 +67,8 @@ class Opening:
             self._admit_unproven(self.received[_SENDER], "it is Redis, Valkey or an earlier release")
             return (yield from self._skip(int.from_bytes(self.received[_LENGTH])))
         challenge = yield from self._line()
-        words, confirm = self._proofs.answer(challenge, self._ip, address)
-        self._send(b" ".join(words))
+        answer, confirm = self._proofs.answer(challenge, self._ip, address)
+        self._send(answer)
         try:
             confirm((yield from self._line()))
         except UnprovenError as refused:
@@ -82,12 +82,12 @@ class Opening:
         yield from self._skip(len(HELLO))
         nonce = secrets.token_hex(16).encode()
         self._send(self._proofs.challenge(nonce))
-        words = (yield from self._line()).split(b" ")
+        answer = yield from self._line()
         try:
-            self._send(self._proofs.verify(nonce, words, self._ip, local)[1])
+            self._send(self._proofs.verify(nonce, answer, self._ip, local)[1])
         except UnprovenError as refused:
             self._send(f"-{refused}".encode())
-            self._admit_unproven(words[0], str(refused))
+            self._admit_unproven(answer.partition(b" ")[0], str(refused))
 
     def _admit_unproven(self, node_id: bytes, reason: str) -> None:
         keyring = self._proofs.keyring

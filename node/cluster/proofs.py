@@ -8,7 +8,7 @@ A proof is an HMAC of both IDs, both nonces, the direction and the address that 
 checks that address, so that a process at a member's former address cannot relay the proof. The dialler proves
 first, so a stranger who connects gets nothing to test guesses against.
 
-On a client port, `_MEMBER` asks for the first line, and has the second as its arguments.
+On a client port, `_MEMBER` asks for the first line, and takes the second as its argument.
 `node.cluster.opening` carries the lines on the bus.
 """
 
@@ -95,8 +95,8 @@ class Proofs:
 
     def answer(
         self, challenge: bytes, peer_ip: str, address: bytes
-    ) -> tuple[list[bytes], Callable[[bytes], Proven]]:
-        """Returns the second line's words, and what checks the third line. Both raise UnprovenError."""
+    ) -> tuple[bytes, Callable[[bytes], Proven]]:
+        """Returns the second line, and what checks the third line. Both raise UnprovenError."""
         words = challenge[1:].split()
         if not challenge.startswith(b"+") or len(words) < 2:
             raise _refusal(challenge)
@@ -110,12 +110,12 @@ class Proofs:
                     return _proven(words[0], secret, context)
             raise UnprovenError("its proof is wrong") if line.startswith(b"+") else _refusal(line)
 
-        return [*context[2:], *[_proof(secret, b"dialler", context) for secret in tried]], confirm
+        return b" ".join([*context[2:], *[_proof(each, b"dialler", context) for each in tried]]), confirm
 
     async def prove(self, call: Call, ip: str, port: int, node_id: str) -> Proven:
         """Logs in on a member's client port. Raises UnprovenError."""
-        words, confirm = self.answer(await call(command([COMMAND])), ip, address_of(ip, port))
-        proven = confirm(await call(command([COMMAND, *words])))
+        line, confirm = self.answer(await call(command([COMMAND])), ip, address_of(ip, port))
+        proven = confirm(await call(command([COMMAND, line])))
         if proven.node_id != node_id:
             raise UnprovenError(f"it is node {proven.node_id}, not {node_id}")
         return proven
@@ -135,10 +135,9 @@ class Proofs:
     def challenge(self, nonce: bytes) -> bytes:
         return b"+" + b" ".join((self._own_id, nonce, *map(_name_of, self.keyring.keys)))
 
-    def verify(
-        self, nonce: bytes, words: list[bytes], peer_ip: str, local: tuple[str, int]
-    ) -> tuple[Proven, bytes]:
-        """Checks the second line's words, and returns the third line. Raises UnprovenError."""
+    def verify(self, nonce: bytes, line: bytes, peer_ip: str, local: tuple[str, int]) -> tuple[Proven, bytes]:
+        """Checks the second line, and returns the third. Raises UnprovenError."""
+        words = line.split(b" ", 4 + PASSWORDS_MAX)
         context, proofs = [self._own_id, nonce, *words[:3]], words[3 : 4 + PASSWORDS_MAX]
         for secret in chain(self.keyring.keys, self.keyring.without_key(peer_ip)):
             expected = _proof(secret, b"dialler", context)
@@ -161,14 +160,14 @@ class Proofs:
         """For the bus, which has no client that ACL LOG could describe."""
         self._acl.log.denials[DenialReason.AUTH] += 1
 
-    def serve(self, client: Client, words: list[bytes]) -> bytes:
+    def serve(self, client: Client, line: bytes | None) -> bytes:
         """Answers `_MEMBER`. Raises CommandError."""
         nonce = _proof(self._nonce_key, b"nonce", [b"%d" % client.id])
-        if not words:
+        if line is None:
             return self.challenge(nonce) + b"\r\n"
         try:
             peer_ip, local = _split(client.address)[0], _split(client.local_address)
-            self._clients[client], line = self.verify(nonce, words, peer_ip, local)
+            self._clients[client], line = self.verify(nonce, line, peer_ip, local)
         except UnprovenError as refused:
             self._acl.login_failed(client, MEMBER_USER, COMMAND)
             raise CommandError(f"WRONGPASS {refused}".encode()) from None

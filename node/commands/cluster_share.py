@@ -125,7 +125,7 @@ def key(access: ClusterAccess, table: CommandTable, acl: Acl, client: Client, ar
 )  # fmt: skip
 def member(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Internal: two nodes prove to each other that they belong to the same cluster."""
-    return access.cluster.proofs.serve(client, argv[1:])
+    return access.cluster.proofs.serve(client, argv[1] if argv[1:] else None)
 
 
 @command(

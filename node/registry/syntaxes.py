@@ -576,7 +576,7 @@ WAIT numreplicas:i timeout:i
 WAITAOF numlocal:i numreplicas:i timeout:i
 WATCH key:k...
 _ENTRIES message
-_MEMBER [word...]
+_MEMBER [proofs]
 _TRUNK
 _PART milliseconds:i command argument...
 _RESERVE mode=<READ | WRITE | KEEP | SLOTS | FENCE | ARRIVALS | DRAIN | SEAL | UNFENCE> ms:i [key...]

@@ -42,7 +42,7 @@ class Keys:
 
     def _follow(self) -> None:
         own = [(entry.value or "").encode() for entry in self._local.keys().values()]
-        self._given = [] if self._given and self._given[0] in own else self._given
+        self._given = [] if own and self._cluster.core.state.others() else self._given
         self._keyring.keys = [*own, *self._given]
 
     def give(self, key: bytes) -> None:

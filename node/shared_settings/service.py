@@ -218,7 +218,8 @@ class SharedSettings:
                 if isinstance(failed, UnsupportedError):
                     self.peers.lacking.add(member.node_id)
                 elif not isinstance(failed, StrangerError) and (
-                    not isinstance(failed, NoAnswerError) or await self.peers.answers_on_bus(member)
+                    not isinstance(failed, NoAnswerError)
+                    or (member.link and member.link.is_open and await self.peers.answers_on_bus(member))
                 ):
                     reach.errors[member] = str(failed)
 

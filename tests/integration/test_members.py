@@ -92,11 +92,11 @@ def test_wrong_proofs_are_logged_and_open_nothing(protected):
     first, second = protected.nodes
     first.call("ACL", "LOG", "RESET")
     with socket.create_connection(("127.0.0.1", first.port), 60) as link, link.makefile("rb") as replies:
-        proofs = f"_MEMBER {second.node_id} nonce {first.address}{' 00' * 512}\r\n"
-        link.sendall(f"_MEMBER\r\n{proofs}_MEMBER a b c d\r\n_ENTRIES x\r\n_TRUNK\r\nPSYNC ? -1\r\n".encode())
+        proofs = f"_MEMBER '{second.node_id} nonce {first.address}{' 00' * 512}'\r\n"
+        link.sendall(f"_MEMBER\r\n{proofs}_MEMBER a\r\n_ENTRIES x\r\n_TRUNK\r\nPSYNC ? -1\r\n".encode())
         assert replies.readline().startswith(b"+" + first.node_id.encode())
         errors = [replies.readline().split()[0] for _ in range(5)]
-    assert errors[1:] == [b"-WRONGPASS", b"-ERR", b"-ERR", b"-NOAUTH"]
+    assert errors == [b"-WRONGPASS", b"-WRONGPASS", b"-ERR", b"-ERR", b"-NOAUTH"]
     [entry] = first.call("ACL", "LOG")
     assert {b"auth", b"_MEMBER", b"(member)"} <= set(entry)
 
@@ -170,6 +170,24 @@ def test_a_node_that_is_given_the_key_needs_no_password_and_takes_the_clusters()
         with pytest.raises(redis.AuthenticationError):
             ask(new, None, "PING")
         wait_until(lambda: bus_of(new) == b"protected")
+
+
+def test_one_common_password_among_many_is_enough():
+    own = [
+        {"user": "ops on +@all " + " ".join(f">{side}{n}" for n in range(12)) + " >common"} for side in "ab"
+    ]
+    with testing.Cluster(shards=0, joined=False) as cluster:
+        first, second = (cluster.start_node(config=each) for each in own)
+        port = bus_port(first)
+        for node in (first, second):
+            node.call("ACL", "SETUSER", "default", "off")
+        ask(second, "common", "CLUSTER", "MEET", "127.0.0.1", first.port, port, user="ops")
+
+        def users():
+            return {tuple(ask(node, "common", "ACL", "LIST", user="ops")) for node in (first, second)}
+
+        ask(first, "common", "CLUSTER", "ADDSLOTS", 0, user="ops")
+        wait_until(lambda: len(users()) == 1, "the new node has the users of the other")
 
 
 def test_a_former_password_in_masterauth_lets_nobody_join():
