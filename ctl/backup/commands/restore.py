@@ -51,6 +51,7 @@ from ctl.text import count
 @selection_options(keeps_number=True)
 @click.option("--replace", is_flag=True, help="Replace existing keys.")
 @click.option("--skip-existing", is_flag=True, help="Keep existing keys.")
+@click.option("--users-and-settings", is_flag=True, help="Also restore ACL users and shared settings.")
 @click.option("--dry-run", is_flag=True, help="Only check the backup and the cluster.")
 @maxmemory_option
 @fetch_option
@@ -70,6 +71,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
     existing = existing_of(replace=replace, skip=skip_existing or (selection.filters_keys and not replace))
     cluster = target(options["addr"], options["directory"], options["user"], options["password"])
     into = RestoreTarget(cluster.seeds, cluster.credentials, existing, options["ignore_maxmemory"])
+    into = dataclasses.replace(into, takes_settings=options["users_and_settings"])
     if is_point_in_time(options):
         source = rebuilt(where.absolute(), into, selection, options)
     else:
@@ -84,7 +86,7 @@ def command(where: Path, replace: bool, skip_existing: bool, dry_run: bool, **op
         return
     wanted(plan, dry_run=False, yes=options["yes"], as_json=as_json)
     with show.transfer_progress(quiet=as_json) as on_progress:
-        outcome = run(lambda: restore(into, source, on_progress, selection), ends=ENDS)
+        outcome = run(lambda: restore(into, source, on_progress, selection, plan.settings), ends=ENDS)
     if as_json:  # the plan was not shown
         outcome.notes += plan.risks
     if options["before_flush"]:

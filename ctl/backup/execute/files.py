@@ -54,14 +54,15 @@ def unwritable(path: Path, error: OSError) -> CtlError:
 
 
 class ChecksummedFile:
-    """One file that is being written, with its checksum. Methods raise CtlError; call them in a thread."""
+    """A private file being written, with its checksum. Methods raise CtlError; call them in a thread."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._sum = hashlib.sha256()
         self.size_bytes = 0
         try:
-            self._file = path.open("xb", buffering=READ_BYTES)
+            path.touch(PRIVATE, exist_ok=False)
+            self._file = path.open("wb", buffering=READ_BYTES)
         except OSError as error:
             raise unwritable(path, error) from error
 

@@ -49,6 +49,7 @@ from ctl.backup.plan.backup import (
     Keys,
     Manifest,
     OwnedKeyFilter,
+    Settings,
     TransferProgress,
 )
 from ctl.backup.plan.restore import RestoreSource, SourceFile
@@ -90,21 +91,22 @@ class Rebuilder:
     on_progress: Callable[[TransferProgress], None]
 
     async def at(self, time_ms: int) -> RestoreSource:
-        lineage, checkpoint, next_ms = await self._read_log(time_ms)
+        lineage, settings, checkpoint, next_ms = await self._read_log(time_ms)
         notes = clock_notes(self.archive.index, time_ms, checkpoint, next_ms)
         notes += tuple(skew_notes(await self.archive.manifest(self.point)))
-        return await self._rebuild(moment_at(checkpoint, notes), lineage)
+        return await self._rebuild(moment_at(checkpoint, notes), lineage, settings)
 
     async def before(self, flush: Flush, now_ms: int, *, only_flushed: bool) -> RestoreSource:
-        lineage, *_ = await self._read_log(flush.after_ms)
+        lineage, settings, *_ = await self._read_log(flush.after_ms)
         until_ms = min(flush.before_ms + NEARBY_FLUSHES_MS, restorable_range(self.archive.index)[1])
         around = TimeRange(flush.before_ms - NEARBY_FLUSHES_MS, until_ms)
         nearby: list[Flush] = []
         with suppress(BackupError):  # damage elsewhere in the log does not affect this restore
             nearby = [each async for each in flushes(self.archive, around, self.options.original_names)]
-        return await self._rebuild(moment_before(flush, nearby, now_ms, only_flushed=only_flushed), lineage)
+        moment = moment_before(flush, nearby, now_ms, only_flushed=only_flushed)
+        return await self._rebuild(moment, lineage, settings)
 
-    async def _rebuild(self, moment: Moment, lineage: Lineage) -> RestoreSource:
+    async def _rebuild(self, moment: Moment, lineage: Lineage, settings: Settings) -> RestoreSource:
         manifest = await self.archive.manifest(self.point)
         paths = [_path_to(lineage, shard) for shard in moment.shards]
         has_unsharded = any(shard.has_unsharded for shard in moment.shards)
@@ -132,31 +134,34 @@ class Rebuilder:
             size_bytes=size_bytes,
             databases=frozenset(keys),
             notes=(*moment.notes, *_limitations(paths)),
-            users=manifest.users,
             nodes=manifest.nodes,
+            settings=settings,
             time_ms=moment.time_ms,
             missing=inexact | _inexact_ttls(changes),
         )
 
-    async def _read_log(self, until_ms: int | None) -> tuple[Lineage, Checkpoint, int]:
+    async def _read_log(self, until_ms: int | None) -> tuple[Lineage, Settings, Checkpoint, int]:
         """Reads up to the last checkpoint at or before `until_ms`, or else to the end.
 
         Also returns the time of the checkpoint that ended the reading.
         """
-        lineage = Lineage((await self.archive.manifest(self.point)).shards)
+        manifest = await self.archive.manifest(self.point)
+        lineage, settings = Lineage(manifest.shards), Settings.decode(manifest.settings)
         meter, last = TransferMeter(self.on_progress, "checking the archive"), None
         async for record in self.archive.records(self.point):
             lineage.add(record)
             if isinstance(record, Chunk):
                 meter.add(len(record.data))
+            elif isinstance(record, Settings) and (until_ms is None or record.time_ms <= until_ms):
+                settings = record
             elif isinstance(record, Checkpoint):
                 if until_ms is None or record.time_ms <= until_ms:
                     last = record
                 if last is not None and until_ms is not None and record.time_ms >= until_ms:
-                    return lineage, last, record.time_ms
+                    return lineage, settings, last, record.time_ms
         if last is None or until_ms is not None:
             raise BackupError("the archive is damaged: its log does not cover that time")
-        return lineage, last, last.time_ms
+        return lineage, settings, last, last.time_ms
 
     async def _write_changes(self, paths: Sequence[ReplayPath]) -> list[ChangeFile]:
         files: list[ChangeFile] = []

@@ -27,6 +27,7 @@ import trio
 from ctl.backup.execute.fence import LEASE_MS, fenced
 from ctl.backup.execute.files import ChecksummedFile, new_directory
 from ctl.backup.execute.filters import served, without_ctl_keys
+from ctl.backup.execute.settings import read_settings
 from ctl.backup.plan.archive.following import data_primaries, is_shoal
 from ctl.backup.plan.backup import (
     CLOCK_OF,
@@ -54,13 +55,11 @@ from ctl.core.execute.keys.rdb import KEY_TIME_MAX_MS, READ_BYTES, Cutter, Libra
 from ctl.core.execute.keys.replication_link import ReplicationLink, SyncRefusedError, link_errors, open_link
 from ctl.core.execute.read.gather import gather, reply_text
 from ctl.core.execute.read.settings import current_settings
-from ctl.core.execute.read.users import shared_users
 from ctl.core.plan.clocks import offset_from_ctl_ms
 from ctl.core.plan.engines import replica_version
 from ctl.core.plan.evictions import EVICTED, Evictions
 from ctl.core.plan.steps import Event, Note
 from ctl.errors import CtlError
-from ctl.inspection import user_digest
 from ctl.roles.execute.successors import CompareReplica, SuccessorCheck, needs_comparison
 from ctl.roles.plan.failover import COPY_AGAIN
 from ctl.slots.plan.capacity import Capacity
@@ -193,7 +192,7 @@ async def _take(
         before = await gather(fleet, ask.seeds)
         sources, source_notes = await _complete_sources(fleet, before, ask)
         settings, unreported = await _settings(fleet, before)
-        users = await shared_users(fleet, [view.address for view in before.views])
+        shared, refused = await read_settings(fleet, before)
         meter = TransferMeter(on_progress, "waiting for snapshots")
         async with AsyncExitStack() as stack:
             takers, cut_notes, is_inexact = await _cut(fleet, before, sources, ask.timeout_s, stack)
@@ -219,8 +218,8 @@ async def _take(
             cluster=cluster_of(before),
             current_epoch=max(view.current_epoch for view in before.views),
             shards=shards,
-            notes=(*source_notes, *unreported, *cut_notes, *waiting, *_notes(before, takers)),
-            users={name: user_digest(rules) for name, rules in users.items()},
+            notes=(*source_notes, *unreported, *refused, *cut_notes, *waiting, *_notes(before, takers)),
+            settings=shared.encode(),
             nodes=tuple(member.node_id for member in before.members),
             number=ask.number,
             format=format_of(shards),

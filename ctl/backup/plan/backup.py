@@ -105,11 +105,28 @@ class ShardFile:
 
 
 @dataclass(frozen=True, slots=True)
+class Settings:
+    """A cluster's ACL rules and shared directives, by name. `time_ms` dates them in an archive's log."""
+
+    users: dict[str, str] = field(default_factory=dict)
+    directives: dict[str, str] = field(default_factory=dict)
+    time_ms: int = 0
+
+    def encode(self) -> str:
+        """As JSON in ASCII, since rules may have bytes that are not UTF-8."""
+        return json.dumps(asdict(self))
+
+    @classmethod
+    def decode(cls, text: str) -> Settings:
+        return cls(**json.loads(text))
+
+
+@dataclass(frozen=True, slots=True)
 class Manifest:
     """The description of a backup.
 
     `cluster` identifies the cluster: a digest of its primaries' ids. Times are Unix milliseconds.
-    `users` has a digest of each ACL user's rules, by name: a backup contains no users, but lists them.
+    `settings` are the encoded `Settings`, which earlier releases did not save.
     `nodes` are the ids of all members. `number` is the backup's sequence number in a series, and 0 outside
     of one. `is_inexact`: the nodes failed to hold back transactions across shards, or one was `unelected`,
     or may have evicted keys for the backup.
@@ -125,11 +142,11 @@ class Manifest:
     current_epoch: int
     shards: tuple[ShardFile, ...]
     notes: tuple[str, ...] = ()
-    users: dict[str, str] = field(default_factory=dict)
     nodes: tuple[str, ...] = ()
     number: int = 0
     format: int = FORMAT
     is_inexact: bool = False
+    settings: str = "{}"
 
     @property
     def keys(self) -> int:

@@ -15,7 +15,7 @@ from typing import Literal
 
 from ctl.access.plan.users import Users
 from ctl.backup.plan.archive.times import format_time
-from ctl.backup.plan.backup import Manifest, OwnedKeyFilter
+from ctl.backup.plan.backup import Manifest, OwnedKeyFilter, Settings
 from ctl.backup.plan.selection import KeySelection
 from ctl.core.plan.clocks import offset_from_ctl_ms, require_no_skew
 from ctl.core.plan.steps import NoAnswerError, PlanError
@@ -23,7 +23,7 @@ from ctl.health.plan.findings.finding import count
 from ctl.inspection import user_digest
 from ctl.slots.plan.capacity import full_cache_risks
 from ctl.snapshot import Address, ClusterSnapshot
-from ctl.text import slots_named, span
+from ctl.text import listed, slots_named, span
 
 Existing = Literal["refuse", "replace", "skip"]
 CONFLICTS_KEPT = 1000
@@ -68,7 +68,7 @@ class SourceFile:
 class RestoreSource:
     """The files of a backup, or of the moment `time_ms` in an archive.
 
-    `title`, `lines` and `notes` go into the plan. `databases` have keys, and `users` and `nodes` are as in a
+    `title`, `lines` and `notes` go into the plan. `databases` have keys, and `nodes` are as in a
     manifest. `missing` says what the files may lack and why, which makes the restore incomplete.
     """
 
@@ -78,7 +78,7 @@ class RestoreSource:
     size_bytes: int
     databases: frozenset[int]
     notes: tuple[str, ...]
-    users: Mapping[str, str]
+    settings: Settings
     nodes: tuple[str, ...]
     time_ms: int | None = None
     missing: Mapping[str, str] = field(default_factory=dict)
@@ -86,12 +86,13 @@ class RestoreSource:
 
 @dataclass(frozen=True, slots=True)
 class RestorePlan:
-    """The plan as shown to the user: a title, what will be done, and the risks."""
+    """The plan as shown to the user: a title, what will be done, and the risks. `settings` follow keys."""
 
     title: str
     lines: tuple[str, ...]
     risks: tuple[str, ...]
     time_ms: int | None = None
+    settings: Settings = field(default_factory=Settings)
 
 
 @dataclass
@@ -127,6 +128,7 @@ class RestoreResult:
     skipped: dict[str, str] = field(default_factory=dict)
     filtered: int = 0
     users: set[str] = field(default_factory=set)
+    directives: list[str] = field(default_factory=list)
     resyncs: int = 0
     paused_ms: int | None = None
     keys_in_cluster: int = 0
@@ -186,7 +188,7 @@ def backup_source(directory: Path, manifest: Manifest) -> RestoreSource:
         size_bytes=manifest.size_bytes,
         databases=frozenset(int(db) for shard in manifest.shards for db in shard.databases),
         notes=manifest.notes,
-        users=manifest.users,
+        settings=Settings.decode(manifest.settings),
         nodes=manifest.nodes,
     )
 
@@ -244,13 +246,17 @@ def how_to_continue(source: RestoreSource, existing: Existing) -> str:
     )
 
 
-def absent_users(source: RestoreSource, there: Users) -> Sequence[str]:
-    """A sentence about ACL users of the backed-up cluster that are missing or different in this one."""
+def differing_users(users: Users, there: Users) -> dict[str, str]:
     digests = {name: user_digest(rules) for name, rules in there.items()}
-    absent = [name for name, digest in source.users.items() if digests.get(name) != digest]
-    if not absent:
-        return []
-    return [f"Backups do not contain ACL users. These are missing or different here: {', '.join(absent)}."]
+    return {name: rules for name, rules in users.items() if digests.get(name) != user_digest(rules)}
+
+
+def settings_left_out(saved: Settings, there: Users) -> Sequence[str]:
+    """A sentence on the backup's users and settings, unless it has only an unchanged default user."""
+    text = "The backup has users or settings, which only --users-and-settings restores."
+    if absent := differing_users(saved.users, there):
+        return [f"{text} These are missing or different here: {listed(absent)}."]
+    return [text] if saved.directives or len(saved.users) > 1 else []
 
 
 def check_databases(filled: frozenset[int], databases: DatabaseMap) -> None:

@@ -179,7 +179,8 @@ def series_document(backups: Sequence[SavedBackup], wrong: Sequence[str]) -> dic
 
 
 def manifest_document(manifest: Manifest, directory: Path) -> dict[str, Json]:
-    return {"directory": str(directory), **to_json(manifest)}
+    public = {name: value for name, value in to_json(manifest).items() if name != "settings"}  # has hashes
+    return {"directory": str(directory), **public}
 
 
 def sources_document(sources: tuple[ShardSource, ...], directory: Path) -> dict[str, Json]:
@@ -270,6 +271,7 @@ def outcome_document(outcome: RestoreResult) -> dict[str, Json]:
         "skipped": dict(outcome.skipped),
         "filtered": outcome.filtered,
         "users": [*sorted(outcome.users)],
+        "settings": [*outcome.directives],
         "resyncs": outcome.resyncs,
         "paused_ms": outcome.paused_ms,
         "torn": outcome.torn or None,
@@ -298,6 +300,8 @@ def print_outcome(console: Console, outcome: RestoreResult) -> None:
         phrases.append(f"{outcome.indexes:,} search {'index' if outcome.indexes == 1 else 'indexes'} created")
     if outcome.users:
         phrases.append(f"{plural(len(outcome.users), 'ACL user')} copied")
+    if outcome.directives:
+        phrases.append(f"{plural(len(outcome.directives), 'setting')} changed")
     if outcome.commands:
         phrases.append(f"{plural(outcome.commands, 'command')} followed")
     console.print(f"{', '.join(phrases)} in {duration(outcome.took_ms)}")

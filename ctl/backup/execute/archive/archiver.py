@@ -25,6 +25,7 @@ from ctl.backup.execute.files import DiskFullError, read_manifest
 from ctl.backup.execute.schedule import RETRY_S, Schedule, due_in_s, make_room, retry_upload
 from ctl.backup.execute.segments.folder import read_catalog, read_damage
 from ctl.backup.execute.series import locked, read_all, read_record
+from ctl.backup.execute.settings import read_settings
 from ctl.backup.execute.take import BackupRequest
 from ctl.backup.plan.archive.checkpoints import InvalidRoundError
 from ctl.backup.plan.archive.clock import Round, RoundClock
@@ -187,7 +188,7 @@ class Archiver:
             nursery.start_soon(follower.run)
 
     async def _stay_logged_in(self) -> None:
-        """Reports the lag, and replaces the connections when the password or a certificate changes."""
+        """Reports the lag and logs settings. Replaces the connections if the login has changed."""
         while True:
             async with self._topology.fleet as fleet, trio.open_nursery() as nursery:
                 nursery.start_soon(
@@ -197,10 +198,21 @@ class Archiver:
                     lambda: self._writer.archived_until_ms or self._started_ms,
                     self._warn,
                 )
+                nursery.start_soon(self._log_settings_forever, fleet)
                 self._topology.fleet = await self._next_login()
                 nursery.cancel_scope.cancel()
             while self._followers:
                 self._followers.popitem()[1].scope.cancel()
+
+    async def _log_settings_forever(self, fleet: Fleet) -> None:
+        """Logs them when they change, and after each backup, which may have seen others in between."""
+        logged, refusals = None, list[str]()
+        while True:
+            with suppress(CtlError):  # a node is down, and the next snapshot leaves it out
+                settings, refusals = await read_settings(fleet, self._topology.snapshot)
+                if settings.users and logged != (logged := (settings, self._writer.index.starting_points)):
+                    self._writer.append(replace(settings, time_ms=_now_ms()))
+            await trio.sleep(60 if refusals else self._topology.refresh_period_s)  # spares ACL LOG
 
     async def _next_login(self) -> Fleet:
         login, polling = login_state(self._ask.credentials), Polling(every_s=1)

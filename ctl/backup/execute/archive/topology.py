@@ -57,6 +57,7 @@ class Topology:
         self.snapshot = snapshot
         time_ms = median_time_ms(snapshot)
         self.clock_offset_ms = None if time_ms is None else time_ms - round(trio.current_time() * 1000)
+        self.refresh_period_s = max(REFRESH_S, 20 * poll_period_s(snapshot.views))
         self.primaries = data_primaries(snapshot)
         self.reports = {node_id: each.view for node_id, each in self.primaries.items() if each.view}
 
@@ -69,7 +70,7 @@ class Topology:
 
     async def refresh_forever(self) -> None:
         while True:
-            with trio.move_on_after(max(REFRESH_S, 20 * poll_period_s(self.snapshot.views))):
+            with trio.move_on_after(self.refresh_period_s):
                 await self._is_stale.wait()
             self._is_stale = trio.Event()
             try:

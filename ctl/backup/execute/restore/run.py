@@ -18,8 +18,10 @@ import trio
 
 from ctl.backup.execute.filters import matching, served, without_ctl_keys
 from ctl.backup.execute.restore.load import FunctionLoader, KeyLoader, RdbFeeder
+from ctl.backup.execute.restore.preconditions import require_commands
+from ctl.backup.execute.settings import add_settings, give_settings
 from ctl.backup.execute.take import TransferMeter
-from ctl.backup.plan.backup import BackupError, TransferProgress, median_time_ms
+from ctl.backup.plan.backup import BackupError, Settings, TransferProgress, median_time_ms
 from ctl.backup.plan.restore import (
     DatabaseMap,
     Existing,
@@ -27,12 +29,12 @@ from ctl.backup.plan.restore import (
     RestoreResult,
     RestoreSource,
     SourceFile,
-    absent_users,
     check_target,
     early_expiry,
     how_to_continue,
     plan_restore,
     replaced_primaries,
+    settings_left_out,
 )
 from ctl.backup.plan.selection import EVERYTHING, KeySelection
 from ctl.changes.execute.journal.context import primary_addresses
@@ -67,6 +69,7 @@ class RestoreTarget:
     credentials: Credentials
     existing: Existing
     ignore_maxmemory: bool = False
+    takes_settings: bool = False
 
 
 async def check_cluster(into: RestoreTarget, selection: KeySelection) -> None:
@@ -116,9 +119,14 @@ async def look_at(into: RestoreTarget, source: RestoreSource, selection: KeySele
         snapshot = await gather(fleet, into.seeds)
         databases = await databases_of(fleet, snapshot, selection)
         plan = plan_restore(source, snapshot, into.existing, 0, databases)
+        plan = replace(plan, risks=(*plan.risks, *early_expiry(snapshot, clock_step_ms())))
+        if into.takes_settings:
+            plan = await add_settings(plan, fleet, snapshot, source.settings)
+            needed = ("ACL LIST", "ACL SETUSER a", "CLUSTER SHARE ACL SETUSER a")
+            await require_commands(fleet, snapshot.views[0].address, needed, "restore of users and settings")
+            return plan
         there = await shared_users(fleet, (view.address for view in snapshot.views))
-        risks = (*plan.risks, *early_expiry(snapshot, clock_step_ms()), *absent_users(source, there))
-        return replace(plan, risks=risks)
+        return replace(plan, risks=(*plan.risks, *settings_left_out(source.settings, there)))
 
 
 async def restore(
@@ -126,6 +134,7 @@ async def restore(
     source: RestoreSource,
     on_progress: Callable[[TransferProgress], None],
     selection: KeySelection = EVERYTHING,
+    settings: Settings | None = None,
 ) -> RestoreResult:
     """Restores a backup.
 
@@ -149,6 +158,9 @@ async def restore(
 
         await stoppable(work, outcome, how_to_continue(source, into.existing))
         outcome.took_ms = round((trio.current_time() - meter.started) * 1000)
+    if into.takes_settings and settings:  # even the release of the lock is a write, and needs rights
+        async with Fleet(into.credentials) as fleet:
+            await give_settings(fleet, await gather(fleet, into.seeds), settings, outcome)
     if source.missing:
         outcome.skipped |= source.missing
         outcome.verified = False

@@ -17,10 +17,11 @@ from dataclasses import asdict, astuple, dataclass, field, replace
 from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, Period, StartingPoint
 from ctl.backup.plan.archive.lineage import Lineage
 from ctl.backup.plan.archive.records import Checkpoint
-from ctl.backup.plan.archive.segment import FORMAT, KIND, NewerFormatError, checkpoint_of, segment_name
+from ctl.backup.plan.archive.segment import KIND, NewerFormatError, checkpoint_of, segment_name
 from ctl.backup.plan.backup import BackupError, Json
 from ctl.changes.plan.change_file import checksum_of
 
+FORMAT = 2  # the log may have settings, which 0.14 would take for damage
 INDEX = "index.json"
 SPARE_INDEX = "index-spare.json"
 NEXT_INDEX = "next.json"
@@ -142,7 +143,7 @@ def decode_catalog(data: bytes, hint: str = REPLACE_INDEX) -> ArchiveCatalog:
         if document["kind"] != KIND:
             raise ValueError("it is not the index of an archive")
         if document["format"] > FORMAT:
-            raise NewerFormatError(f"{CHANGES}/{INDEX}", document["format"])
+            raise NewerFormatError(f"{CHANGES}/{INDEX}", document["format"], FORMAT)
         if document["checksum"] != checksum_of(document):
             raise ValueError("the checksum does not match")
         fields = {name: document[name] for name in ArchiveCatalog.__dataclass_fields__ if name in document}

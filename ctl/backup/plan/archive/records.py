@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from ctl.backup.plan.backup import ShardFile
+from ctl.backup.plan.backup import Settings, ShardFile
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,4 +76,4 @@ class Checkpoint:
     gap: str = ""
 
 
-Record: TypeAlias = Chunk | Branch | Resync | Checkpoint
+Record: TypeAlias = Chunk | Branch | Resync | Checkpoint | Settings

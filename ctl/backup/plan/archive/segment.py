@@ -21,20 +21,20 @@ from typing import Any
 import msgpack
 
 from ctl.backup.plan.archive.records import Branch, Checkpoint, Chunk, Position, Record, Resync, ShardState
-from ctl.backup.plan.backup import BackupError, ShardFile
+from ctl.backup.plan.backup import BackupError, Settings, ShardFile
 
 FORMAT = 1
 KIND = "shoal-archive"
 DAMAGED = "Earlier times can still be restored, and so can those after the next backup."
 
 _FRAME = struct.Struct("<III")
-_END, _CHUNK, _BRANCH, _RESYNC, _CHECKPOINT, _ADVANCE = range(6)
+_END, _CHUNK, _BRANCH, _RESYNC, _CHECKPOINT, _ADVANCE, _SETTINGS = range(7)
 
 
 class NewerFormatError(BackupError):
-    def __init__(self, file: str, number: int) -> None:
+    def __init__(self, file: str, number: int, known: int = FORMAT) -> None:
         super().__init__(
-            f"{file} has format {number}, this ctl reads up to {FORMAT}",
+            f"{file} has format {number}, this ctl reads up to {known}",
             "It was made by a newer ctl: use that one.",
         )
 
@@ -95,6 +95,8 @@ class SegmentCodec:
                 return self._frame([_BRANCH, replication_id, parent.replication_id, parent.offset])
             case Resync(shard):
                 return self._frame([_RESYNC, asdict(shard)])
+            case Settings():
+                return self._frame([_SETTINGS, record.encode()])
             case Checkpoint():
                 return self._frame(self._checkpoint_fields(record))
 
@@ -169,6 +171,8 @@ class SegmentCodec:
             return Branch(fields[0], Position(fields[1], fields[2]))
         if tag == _RESYNC:
             return Resync(ShardFile(**fields[0]))
+        if tag == _SETTINGS:
+            return Settings.decode(fields[0])
         if tag == _CHECKPOINT:
             self._previous = checkpoint_of(fields)
         elif tag == _ADVANCE and self._previous is not None:

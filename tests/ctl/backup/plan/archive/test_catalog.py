@@ -34,8 +34,8 @@ def test_every_flipped_bit_and_truncation_is_detected() -> None:
 
 
 def test_a_newer_format_is_not_called_damage() -> None:
-    with pytest.raises(BackupError, match="has format 2, this ctl reads up to 1"):
-        decode_catalog(b'{"kind": "shoal-archive", "format": 2}')
+    with pytest.raises(BackupError, match="has format 3, this ctl reads up to 2"):
+        decode_catalog(b'{"kind": "shoal-archive", "format": 3}')
 
 
 def test_names_cannot_leave_the_folder() -> None:

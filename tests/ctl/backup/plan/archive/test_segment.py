@@ -11,7 +11,7 @@ from archive_folders import checkpoint, shard_file
 from ctl.backup.plan.archive import segment
 from ctl.backup.plan.archive.records import Branch, Chunk, Position, Record, Resync, ShardState
 from ctl.backup.plan.archive.segment import SegmentCodec
-from ctl.backup.plan.backup import BackupError
+from ctl.backup.plan.backup import BackupError, Settings
 
 RECORDS: list[Record] = [
     Chunk(Position("a", 1 << 40), b"\xff\0\r\n"),
@@ -22,6 +22,7 @@ RECORDS: list[Record] = [
     Branch("b", Position("a", 5)),
     replace(checkpoint(5), shards=(ShardState("node", Position("b", 5), "0-9", "10"),)),
     Resync(shard_file("resync-1.rdb", 7)),
+    Settings({"a": "on ~\udcff"}, {"hz": "5"}, 6),
     Chunk(Position("b", 5), bytes(30)),
 ]
 
