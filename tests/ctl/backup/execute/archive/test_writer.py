@@ -182,7 +182,7 @@ async def test_a_reader_waits_for_the_present(tmp_path: Path, monkeypatch: pytes
     monkeypatch.setattr("ctl.backup.execute.archive.reader.CATCH_UP_S", 600)
     async with open_writer(tmp_path, NO_STORE, pytest.fail) as writer:
         await back_up(writer, tmp_path)
-        monkeypatch.setattr(trio, "sleep", lambda _: advance(writer))
+        monkeypatch.setattr(trio, "sleep_until", lambda _: advance(writer))
         for now_ms, last_ms in ((10**9, 1000), (2500, 3000)):  # the first is too far behind to wait for
             async with open_archive(tmp_path, NO_STORE, now_ms) as archive:
                 assert archive.index.periods[-1].last_ms == last_ms
