@@ -181,8 +181,9 @@ class Action:
         ):
             server = self._rng.choice(list(deployment.servers.values()))
             deployment.note(f"{server.port} shares {request}")
+            route = () if request[0] == "ACL" and server.port % 2 else ("CLUSTER", "SHARE")
             with deployment.connect(server.port) as connection:
-                [reply] = connection.exchange(("CLUSTER", "SHARE", *request))
+                [reply] = connection.exchange((*route, *request))
             if reply.startswith(b"-"):
                 assert not self._is_alone, reply
                 return
