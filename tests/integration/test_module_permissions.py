@@ -18,12 +18,9 @@ def writer(shared_node):
     "command",
     [
         "TS.READ k -", "TS.NRANGE 1 k - +", "TS.NREVRANGE 1 k - +", "VCARD k", "VDIM k", "VINFO k",
+        "TS.GET k", "TS.RANGE k - +", "TS.REVRANGE k - +",
         "VISMEMBER k a", "VEMB k a", "FT.SUGLEN k", "JSON.DEBUG MEMORY k", "JSON.GET k", "BF.EXISTS k a",
     ],
 )  # fmt: skip
 def test_a_read_is_refused(writer, command):
     assert str(writer.call(*command.split())).startswith("NOPERM")
-
-
-def test_the_older_reads_of_a_series_are_allowed_as_in_redis(writer):
-    assert writer.call("TS.RANGE", "k", "-", "+") == [writer.call("TS.GET", "k")] == [[1, b"2"]]

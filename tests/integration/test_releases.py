@@ -52,5 +52,6 @@ def test_its_session_reaches_the_replica_and_the_append_only_file(
 
 def test_its_commands_and_directives_exist(release: Path, shared_node: Any) -> None:
     before, client = offered(release), shared_node.connect()
-    assert set(before["commands"].split()) - set(_text(client.call("COMMAND", "LIST"))) == set()
+    public = {name for name in before["commands"].split() if not name.startswith("_")}
+    assert public - set(_text(client.call("COMMAND", "LIST"))) == set()
     assert [name for name in before["directives"].split() if not client.call("CONFIG", "GET", name)] == []

@@ -128,8 +128,9 @@ def test_a_terminal_gets_a_progress_bar_and_tables_that_fit(pair: Any, nodes: tu
 def test_a_refused_command_makes_the_scan_partial(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     fill(nodes[0], 10)
     nodes[1].set("{a}", "x")
-    for client, *denied in ((nodes[0], "-memory"), (nodes[1],)):
-        client.execute_command("ACL", "SETUSER", "limited", "on", ">pw", "~*", "+@all", *denied)
+    rules = "reset", "on", ">pw", "~*", "+@all", "-memory", "(~{a} +memory)"
+    for client in nodes:
+        client.execute_command("ACL", "SETUSER", "limited", *rules)
     text = pair("memory", "--user", "limited", "--password", "pw", status=1)
     assert " in 1 of 11 keys" in text
     assert "The scan is partial" in text

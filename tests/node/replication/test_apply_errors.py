@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -155,6 +156,7 @@ async def test_a_replica_that_lacks_writes_does_not_replace_a_primary_without_da
         node_id=b"",
         primary_id=b"a",
         shard_id="s",
+        log_in=AsyncMock(return_value=False),
         knows_history=lambda _replid: True,
         may_confirm=lambda: True,
         replace_primary=lambda: orders.append("replace"),

@@ -41,8 +41,11 @@ class FakeSnapshot:
 class FakePeers:
     """No password is needed. (The link is made by the test.)"""
 
-    def credentials(self) -> list[bytes]:
-        return []
+    def member(self, node_id: str) -> str:
+        return node_id
+
+    async def log_in(self, *_: object, **__: object) -> None:
+        pass
 
 
 class FakeNode:
