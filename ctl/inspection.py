@@ -82,11 +82,20 @@ class SharedEntry:
 
 @dataclass(frozen=True, slots=True)
 class SharedState:
-    """The reply to CLUSTER SHARED. `entries` are by kind and name; `unsupported` has node IDs."""
+    """The reply to CLUSTER SHARED. `entries` are by kind and name; `unsupported` has node IDs.
+
+    `bus` is protected, open, off or pending; it is empty on Shoal 0.14.
+    """
 
     digest: str
     unsupported: frozenset[str]
     entries: Mapping[tuple[str, str], SharedEntry]
+    bus: str
+
+    @property
+    def is_in_force(self) -> bool:
+        """Whether the cluster saves every change of users, and has a key."""
+        return bool(self.bus) and not self.unsupported
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,7 +265,8 @@ def parse_shared(reply: Value) -> SharedState | None:
         )
         for row in map(parse_map, rows)
     }
-    return SharedState(text_of(fields["digest"]), frozenset(text_of(fields["unsupported"]).split()), entries)
+    unsupported = frozenset(text_of(fields["unsupported"]).split())
+    return SharedState(text_of(fields["digest"]), unsupported, entries, text_of(fields.get("bus")))
 
 
 def parse_migrations(reply: Value) -> tuple[SlotMigration, ...] | None:

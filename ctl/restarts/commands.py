@@ -12,6 +12,8 @@ from ctl.core.commands.addresses import node_name
 from ctl.core.commands.common import ClusterTarget, Verb
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.settings import current_settings
+from ctl.core.execute.read.sharing import require_admitted
+from ctl.core.plan.engines import uses_key
 from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.local.execute.versions import version_of
@@ -33,7 +35,7 @@ from ctl.snapshot import ClusterSnapshot
 from node.base.version import SHOAL_VERSION
 
 FORGOTTEN = (
-    "Settings made with CONFIG SET are lost unless they are in the nodes' files. "
+    "Settings made with CONFIG SET are lost unless the cluster shares them, or they are in the nodes' files. "
     "`ctl cluster call CONFIG REWRITE` saves them first."
 )
 MAY_EVICT = (
@@ -86,6 +88,8 @@ def command(
         settings = await current_settings(fleet, snapshot, PERSISTENCE)
         upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
         check_mixed_versions(snapshot, program)
+        if len(snapshot.members) > 1 and all(uses_key(member.server) for member in snapshot.members):
+            await require_admitted(fleet, snapshot.views, [program.name])
         to = program.name or " ".join(program.server) or "the version installed there"
         count = len(upgrade.members)
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")

@@ -28,10 +28,12 @@ from ctl.core.execute.read.gather import refused
 from ctl.core.execute.read.settings import readable_settings
 from ctl.core.execute.read.sharing import can_share, publish
 from ctl.core.execute.read.users import rewrite_config
+from ctl.core.plan import proxy
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.health.plan.findings.drift import is_shareable
 from ctl.local.execute import membership as local_growth
 from ctl.local.execute.first_aof import loaded_aof
+from ctl.local.execute.includes import copy_included_edits
 from ctl.local.execute.node_files import save_data
 from ctl.local.execute.save_state import keeping_edits
 from ctl.roles.execute.voters import await_records
@@ -39,6 +41,9 @@ from ctl.roles.plan.durable import CONFIRMED, POLICY
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import listed
 from node.resp.client import ConnectionLost, LinkError, ReplyError, TlsFailed
+
+_NEEDED_IN_FILES = {"requirepass", "masterauth", "appendonly", "save", proxy.PORT, proxy.TLS_PORT}
+"""A file must not keep an old password, and ctl looks up the others there while a node is stopped."""
 
 
 def with_newcomers(step: Configure, roster: Roster, snapshot: ClusterSnapshot) -> Configure:
@@ -90,7 +95,8 @@ async def configure(context: ChangeContext, step: Configure, *, backward: bool) 
         context.local = local_growth.with_files(context.local, renamed)
     if step.rewrite:
         is_saved = shares and await _share(context, snapshot, step, backward=backward) and is_shared
-        await _rewrite_all(context, step, nodes, backward=backward, is_saved=is_saved)
+        if not is_saved or step.values.keys() & _NEEDED_IN_FILES:  # a rewrite saves temporary values too
+            await _rewrite_all(context, step, nodes, backward=backward, is_saved=is_saved)
     elif "requirepass" in step.values and not backward:
         await _note_acl_files(context, nodes)
     if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
@@ -102,6 +108,9 @@ async def _share(
 ) -> bool:
     """Whether the cluster has saved the values. If not, the files of all nodes will do. Raises CtlError."""
     context.check_lock()
+    for conf in map(context.local.conf_path, context.local.running) if context.local else ():
+        with suppress(CtlError):
+            copy_included_edits(conf)  # or an earlier edit would count from the next start, and win
     texts = None if backward else dict(step.values)
     try:
         notes = await publish(context.fleet, snapshot, step.values, texts=texts)
@@ -117,10 +126,7 @@ async def _share(
 async def _rewrite_all(
     context: ChangeContext, step: Configure, nodes: list[Member], *, backward: bool, is_saved: bool
 ) -> None:
-    """A node may never be able to save. So its refusal stops neither the others nor a rollback.
-
-    If the cluster has saved the values, the files only matter to readers, and to a later change of server.
-    """
+    """A node may never be able to save. So its refusal stops neither the others nor a rollback."""
     refusals: list[CtlError] = []
     for member in nodes:
         try:

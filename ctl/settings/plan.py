@@ -139,8 +139,8 @@ def plan_set_config(
 
     It is all nodes or none: the plan is refused if a node does not know a directive, does not answer, or
     (with `rewrite`) was started without a configuration file. If the cluster shares the values
-    (`is_shared`), it needs neither files nor all nodes, except for requirepass: a node that is down may have
-    no other credential to catch up with.
+    (`is_shared`), it needs neither files nor all nodes, except for requirepass: a node that is down would
+    stay open without a first one.
     """
     silent = [member for member in snapshot.members if not member.reachable]
     if silent and (not is_shared or "requirepass" in values):

@@ -29,7 +29,7 @@ def test_a_password_is_changed_as_typed(
 ) -> None:
     script = typed("docs/rotation.md", "A password").replace("=…", f"={NEW}")
     first = free_run(6)
-    run_typed(f"ctl cluster create --base-port {first} -- --requirepass {OLD} --masterauth {OLD}", tmp_path)
+    run_typed(f"ctl cluster create --base-port {first} -- --requirepass {OLD}", tmp_path)
     application = Application([first, first + 1], {"password": OLD})
 
     def change_over() -> None:

@@ -38,7 +38,7 @@ set +e
 trap '[[ "$? $BASH_COMMAND" = "1 ctl cluster check" ]] || exit 1' ERR
 """
 PASSWORD = "secret"
-CONFIG = {"requirepass": PASSWORD, "masterauth": PASSWORD, "cluster-node-timeout": 10_000}
+CONFIG = {"requirepass": PASSWORD, "cluster-node-timeout": 10_000}
 
 Run = Callable[..., str]
 tested: set[tuple[str, int]] = set()
@@ -405,29 +405,14 @@ def test_a_snapshot_unblocks_writes(cluster: Cluster, recipe: Run) -> None:
     assert_serves(cluster, None)
 
 
-def lock_out_replica(cluster: Cluster) -> Any:
-    replica = cluster.replicas_of("a")[0]
-    replica.call("CONFIG", "SET", "masterauth", "former")
-    replica.call("CLIENT", "KILL", "TYPE", "master")
-    wait_until(lambda: info(replica, "master_link_status") == "down", "the link is down")
-    return replica
-
-
-@runs("ShoalReplicaNotLinked", 0, 0, 0, 0)
-def test_a_replica_gets_the_new_password(three: Cluster, recipe: Run) -> None:
-    replica = lock_out_replica(three)
-    recipe(three, REPL_USER="default", REPL_PASSWORD=PASSWORD)
-    wait_until(lambda: info(replica, "master_link_status") == "up", "the link is up")
-
+@runs("ShoalReplicaNotLinked")
+def test_a_replica_without_a_link_is_named(three: Cluster, recipe: Run) -> None:
+    primary, replica = three.primary_of("a"), three.replicas_of("a")[0]
     for node in three.nodes:
-        node.call("ACL", "SETUSER", "repl", "on", ">own", ">next", "+psync", "+replconf", "+ping")
-        node.call("ACL", "SETUSER", "app", "on", ">app", "+@all", "-psync")
-        node.call("CONFIG", "SET", "masteruser", "repl", "masterauth", "own")
-    replica.call("CONFIG", "SET", "masteruser", "")
-    for user, given, kept in (("repl", PASSWORD, b"own"), ("app", "app", b"own"), ("repl", "next", b"next")):
-        recipe(three, REPL_USER=user, REPL_PASSWORD=given)
-        assert {node.call("CONFIG", "GET", "masterauth")[1] for node in three.nodes} == {kept}
-    assert {node.call("CONFIG", "GET", "masteruser")[1] for node in three.nodes} == {b"repl"}
+        node.call("CONFIG", "SET", "cluster-replica-no-failover", "yes")
+    primary.kill()
+    wait_until(lambda: info(replica, "master_link_status") == "down", "the link is down")
+    assert re.search(rf"{replica.address}.* link", recipe(three))
 
 
 @runs("ShoalFullSynchronisations")
@@ -435,10 +420,12 @@ def test_a_larger_backlog_bridges_a_disconnection(three: Cluster, recipe: Run) -
     primary = three.primary_of("a")
 
     def needs_full_sync() -> bool:
-        before, replica = info(primary, "sync_full"), lock_out_replica(three)
+        before, replica = info(primary, "sync_full"), three.replicas_of("a")[0]
+        replica.pause()
+        primary.call("CLIENT", "KILL", "TYPE", "replica")
         for _ in range(10):
             write_everywhere(three, "x" * 200_000, replicas=1)
-        replica.call("CONFIG", "SET", "masterauth", PASSWORD)
+        replica.resume()
         write_everywhere(three, "caught up")
         return info(primary, "sync_full") != before
 

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ctl.access.execute.passwords import PATIENCE_S, holdings_of
+from ctl.access.execute.passwords import PATIENCE_S, has_key, holdings_of
 from ctl.access.plan.passwords import (
     DEFAULT,
     NODES,
@@ -104,6 +104,7 @@ def rotate(
     async def plan() -> Change:
         async with opts.location.deployment() as deployment:
             snapshot, holdings, among = await _found(opts, deployment, user, only)
+            catches_up = await has_key(deployment.fleet, snapshot)
         if opts.has_sentinels:
             check_sentinel_password(snapshot, new)
         steps = plan_rotation(
@@ -120,7 +121,7 @@ def rotate(
         title = f"{user} already has this password {where}"
         if steps:
             title = f"change the password of {user} on {counted(snapshot, among)}"
-        risks = risks_of_rotation(snapshot, holdings, quiet_s, among)
+        risks = risks_of_rotation(snapshot, holdings, quiet_s, among, has_key=catches_up)
         return Change("rotate-password", title, Roster.of(snapshot), steps, tuple(risks))
 
     propose(replace(opts, secrets=(new, *opts.secrets)), run(plan))

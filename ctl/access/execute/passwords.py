@@ -1,8 +1,8 @@
 """Rotates a user's password step by step, or rolls that back, while clients keep working.
 
-Every round checks the wanted state on every node. So a node that was down gets the new password when it is
-back, a node that has joined gets it too, and a failover makes no difference: each node has its own users and
-settings. Nodes log in with the new password only once every member accepts it.
+Every round checks the wanted state on every node. So a node that has joined gets the new password too, and a
+failover makes no difference. Nodes log in with the new password only once every member accepts it. A Shoal
+cluster updates a node that was down by itself; for other servers the rotation waits until it is back.
 """
 
 from __future__ import annotations
@@ -32,12 +32,13 @@ from ctl.access.plan.passwords import (
     parse_user_state,
     silent,
 )
+from ctl.changes.execute.journal.autopilot_status import read_spares
 from ctl.changes.execute.journal.context import ChangeContext
 from ctl.changes.execute.journal.deployment import Deployment
-from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.execute.connect.fleet import Fleet, concurrently
 from ctl.core.execute.connect.polling import Polling
-from ctl.core.execute.read.gather import refused
-from ctl.core.execute.read.sharing import can_share, publish
+from ctl.core.execute.read.gather import gather_only, refused
+from ctl.core.execute.read.sharing import IN_PART, publish, shares_users
 from ctl.core.plan.steps import Waiting
 from ctl.errors import CtlError, RevertedError
 from ctl.inspection import parse_map, text_of
@@ -74,15 +75,22 @@ async def holdings_of(
     return found
 
 
+async def has_key(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
+    """Whether no change of passwords can keep a member from replicating, or from catching up."""
+    nodes = [view.address for view in snapshot.views if view.has_joined and not snapshot.has_sentinels]
+    return bool(nodes) and await shares_users(fleet, nodes[0])
+
+
 @dataclass(frozen=True, slots=True)
 class RoundResult:
     """The findings of one round. `holdings` covers the members that answered every question. `unready` is a
-    phrase that says what the sentinels still lack.
+    phrase that says what the sentinels still lack. If it `has_key`, the cluster updates absent members.
     """
 
     snapshot: ClusterSnapshot
     holdings: Mapping[str, UserState]
     among: Collection[str]
+    has_key: bool
     unready: str = ""
 
     @property
@@ -94,8 +102,9 @@ class RoundResult:
     def missing(self) -> list[str]:
         """Phrases for what is still missing: members that did not answer, or lack the user."""
         lacking = [str(address) for address, holding in self.nodes if holding.passwords is None]
+        awaited = [] if self.has_key else silent(self.snapshot, self.holdings, self.among)
         return [
-            *(f"{name} does not answer" for name in silent(self.snapshot, self.holdings, self.among)),
+            *(f"{name} does not answer" for name in awaited),
             *(f"{name} lacks the user" for name in lacking),
             *([self.unready] if self.unready else []),
         ]
@@ -176,7 +185,7 @@ class PasswordRotator:
         snapshot = await context.look(patience_s=PATIENCE_S)
         context.follow(snapshot)
         holdings = await holdings_of(context.deployment, snapshot, step.user, step.among)
-        return RoundResult(snapshot, holdings, step.among)
+        return RoundResult(snapshot, holdings, step.among, await has_key(context.fleet, snapshot))
 
     async def _round(self, wanted: frozenset[str]) -> RoundResult:
         """Makes the reachable nodes accept `wanted`. Once all members do, they also log in with one."""
@@ -193,12 +202,18 @@ class PasswordRotator:
         if found.missing:
             return await self._round(wanted) if self._recall_old(found) else found
         for address, holding in found.nodes:
-            if holding.own_user == step.user and hash_of(holding.own) not in wanted:
-                await self._change(address, [(*holding.set_own, self._needed(password))])
+            if holding.own or not found.has_key:
+                await self._renew_own(address, holding, wanted, password)
         if NODES not in step.among:
             return found
         unready = await context.deployment.renew_logins(found.snapshot, step.user, wanted, password)
         return replace(found, unready=unready)
+
+    async def _renew_own(
+        self, node: Address, holding: UserState, wanted: frozenset[str], password: str | None
+    ) -> None:
+        if holding.own_user == self._step.user and hash_of(holding.own) not in wanted:
+            await self._change(node, [(*holding.set_own, self._needed(password))])
 
     def _recall_old(self, found: RoundResult) -> bool:
         """Lets a ctl that resumes log in to nodes that have missed the new password. True the first time."""
@@ -227,8 +242,10 @@ class PasswordRotator:
                 commands = [("MULTI",), *commands, ("EXEC",)]
             replies = await fleet.pipeline(node, commands)
             inner = replies[-1] if isinstance(replies[-1], list) else []
-            if errors := [reply for reply in (*replies, *inner) if isinstance(reply, ReplyError)]:
-                raise refused(node, what, errors[0])
+            for error in (reply for reply in (*replies, *inner) if isinstance(reply, ReplyError)):
+                if not error.text.startswith(IN_PART):
+                    raise refused(node, what, error)
+                self._context.note_once(f"{error.text.removeprefix('ERR ')}.")
         except LinkError:
             self._unconfirmed.append(node)
             return
@@ -240,23 +257,36 @@ class PasswordRotator:
         try:
             await self._context.save(node, {f"user {self._step.user}", *directives})
         except CtlError as error:
-            if not await can_share(self._context.fleet, await self._context.look(patience_s=PATIENCE_S)):
+            if not await shares_users(self._context.deployment.fleet_of(node), node):
                 self._context.note_once(
                     f"{node} will lose its password changes when it restarts: {error.text}."
                 )
 
     async def _share(self) -> None:
-        """Publishes the passwords cluster-wide, so that restarted and new nodes have them too."""
+        """Updates the autopilot's spares, and the cluster's directives that hold the password."""
         found, user = await self._look(), self._step.user
-        if await can_share(self._context.fleet, found.snapshot):
-            holdings = [holding for _, holding in found.nodes]
-            directives = (
-                ["masterauth"] if any(each.own and each.own_user == user for each in holdings) else []
-            )
-            if user == DEFAULT and any(each.requirepass for each in holdings):
-                directives.append("requirepass")
-            for note in await publish(self._context.fleet, found.snapshot, directives, [user]):
-                self._context.note_once(note)
+        if found.snapshot.has_sentinels or not (holdings := [holding for _, holding in found.nodes]):
+            return
+        await self._update_spares(frozenset(holdings[0].passwords or ()), found)
+        members = replace(found.snapshot, views=tuple(v for v in found.snapshot.views if v.has_joined))
+        directives = ["masterauth"] if any(each.own and each.own_user == user for each in holdings) else []
+        if user == DEFAULT and any(each.requirepass for each in holdings):
+            directives.append("requirepass")
+        for note in await publish(self._context.fleet, members, directives) if found.has_key else ():
+            self._context.note_once(note)
+
+    async def _update_spares(self, wanted: frozenset[str], found: RoundResult) -> None:
+        """Gives the autopilot's spares the members' passwords, or it could no longer use them."""
+        context = self._context
+        context.spares |= await read_spares(context.fleet, found.snapshot)
+        spares = await gather_only(context.fleet, context.spares)
+        spares = replace(spares, views=tuple(view for view in spares.views if not view.has_joined))
+        holdings = await holdings_of(context.deployment, spares, self._step.user)
+        for address, holding in RoundResult(spares, holdings, (NODES,), has_key=False).nodes:
+            if wanted and holding.passwords:
+                await self._limit(address, holding, wanted, found)
+                if holding.own:
+                    await self._renew_own(address, holding, wanted, self._readable(wanted, found))
 
     def _readable(self, wanted: Collection[str], found: RoundResult) -> str | None:
         """The plain text for one of the `wanted` hashes, if ctl was given it or a node stores it."""

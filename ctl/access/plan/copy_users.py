@@ -1,17 +1,18 @@
 """What a joining node gets from the existing members: their ACL users.
 
 If the members already differ, only the operator knows which is right, so the difference is reported and not
-copied. A node that ctl did not start keeps its own settings, except those of the durable mode. Its
-differences are reported too.
+copied. A node that ctl did not start keeps its own settings, except those of the durable mode and those
+that the cluster shares. Its differences are reported too.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from ctl.core.plan.engines import uses_key
 from ctl.health.plan.findings.drift import OWN, SECRET, config_drift, function_drift, is_alias, user_drift
 from ctl.inspection import Inspection, NodeFacts
 from ctl.roles.plan.durable import inherited_directives
@@ -58,6 +59,11 @@ def plan_user_copy(inspection: Inspection, view: NodeView | None) -> UsersToCopy
     same, unsure = _compared(inspection, members, lambda facts: facts.users)
     facts = inspection.facts.get(newcomer)
     has = (facts.users if facts else None) or {}
+    state = next(filter(None, (inspection.facts_of(member).shared for member in members)), None)
+    taken: set[str] = set()
+    if view and uses_key(server_name(view.info)) and state and state.is_in_force:
+        same, unsure, has = {}, [], {}  # the node takes the cluster's users by itself
+        taken = {"requirepass", "masterauth", *(name for kind, name in state.entries if kind == "directive")}
     owners = [member for member in members if member.line.slots]
     shared, libraries = _compared(inspection, owners, lambda facts: facts.functions)
     extra = sorted({*((facts.functions if facts else None) or ())} - {*shared, *libraries})
@@ -71,7 +77,7 @@ def plan_user_copy(inspection: Inspection, view: NodeView | None) -> UsersToCopy
     present = [risk for risk, names in zip(risks, (unsure, libraries, own, extra), strict=True) if names]
     others = [Settings(member.server, inspection.facts_of(member).config or {}) for member in members]
     drift = (
-        [*other_settings(others, Settings(server_name(view.info), facts.config or {}))]
+        [*other_settings(others, Settings(server_name(view.info), facts.config or {}), taken)]
         if view and facts
         else [found.text for found in config_drift(inspection) if found.is_problem]
     )
@@ -89,8 +95,9 @@ def differences(inspection: Inspection) -> list[str]:
     return [f"{each.text}." for each in found if each.is_problem]
 
 
-def other_settings(others: Sequence[Settings], own: Settings) -> Iterator[str]:
-    """Phrases about the settings of a joining node that no member has. Those that gave none do not count.
+def other_settings(others: Sequence[Settings], own: Settings, taken: Container[str] = ()) -> Iterator[str]:
+    """Phrases about the settings of a joining node that no member has, except those `taken` from the
+    cluster. Members that gave none do not count.
 
     Defaults differ between servers, so only the important settings are compared with those of another kind.
     """
@@ -104,7 +111,7 @@ def other_settings(others: Sequence[Settings], own: Settings) -> Iterator[str]:
     for name, value in sorted(own.values.items()):
         is_important = SHARED.fullmatch(name)
         theirs = sorted({each[name] for each in (everyone if is_important else alike) if name in each})
-        if not theirs or value in theirs or name in inherited or OWN.fullmatch(name):
+        if not theirs or value in theirs or name in inherited or name in taken or OWN.fullmatch(name):
             continue
         if not is_important:
             minor += [] if is_alias(name, own.values) else [name]

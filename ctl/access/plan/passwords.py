@@ -289,12 +289,18 @@ def risks_of_rotation(
     holdings: Mapping[str, UserState],
     quiet_s: float,
     among: Sequence[str] = (NODES,),
+    *,
+    has_key: bool = False,
 ) -> list[str]:
     """The risks of the rotation, as sentences."""
     risks = []
     if missed := silent(snapshot, holdings, among):
-        names = listed(missed, "does")
-        risks.append(f"{names} not answer. The old password stays until all have the new one.")
+        then = (
+            ", and will get the change later"
+            if has_key
+            else ". The old password stays until all have the new one"
+        )
+        risks.append(f"{listed(missed, 'does')} not answer{then}.")
     if any(holding.logins is None for holding in holdings.values()):
         risks.append(
             "Redis and Valkey do not report which password a client used. Give all clients the new one "

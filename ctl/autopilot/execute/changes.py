@@ -34,7 +34,7 @@ from ctl.changes.execute.journal.journal import (
 )
 from ctl.changes.execute.journal.lock import LockedError, claimed
 from ctl.changes.plan.change import Attach, Change, Leave, Move, Restart, Start, Step, Stop
-from ctl.core.execute.connect.fleet import Credentials, Fleet, as_ctl_errors
+from ctl.core.execute.connect.fleet import Fleet, LiveFleet, as_ctl_errors
 from ctl.core.plan.clusters import REPLACED, clusters_in
 from ctl.core.plan.steps import Note, StageStarted, Waiting
 from ctl.errors import CtlError, UnreachableError
@@ -42,7 +42,6 @@ from ctl.repair.plan.repairs import Rejoin
 from ctl.slots.plan.progress import ChangeEvent
 from ctl.snapshot import Address, ClusterSnapshot, poll_period_s
 from ctl.text import listed
-from node.resp.client import Client, LinkError
 
 WATCH_EVERY_S = 1.0
 MOVING_VERBS = ("reshard", "rebalance")
@@ -51,19 +50,6 @@ REPLICA_MARK = "shoal-ctl-new-replica"
 
 class OvertakenError(CtlError):
     """A change was stopped because the situation has changed, and not because it failed."""
-
-
-class _LiveFleet(Fleet):
-    """Fails at once for the `absent` addresses, each of which might cost a timeout in every step."""
-
-    def __init__(self, credentials: Credentials, absent: Collection[Address | None]) -> None:
-        super().__init__(credentials)
-        self._absent = absent
-
-    async def connect(self, address: Address) -> Client:
-        if address in self._absent:
-            raise LinkError(str(address), "it has failed")
-        return await super().connect(address)
 
 
 class _Members(Deployment):
@@ -100,7 +86,7 @@ class WatchedChange:
         silent = [m for m in self._snapshot.members if not m.reachable and m.reason != REPLACED]
         failed = {m.address for m in silent if m.failed_by or is_down(self._snapshot, m)}
         started = {step.address for step in self._change.steps if isinstance(step, Start)}
-        fleet = _LiveFleet(self._where.credentials, failed - started - {*self._where.seeds})
+        fleet = LiveFleet(self._where.credentials, failed - started - {*self._where.seeds})
         return _Members(fleet, self._snapshot.identities)
 
     @asynccontextmanager

@@ -225,6 +225,9 @@ class Autopilot:
             raise
         inspection = observation.inspection
         self._snapshot = snapshot_of(observation)
+        self._report = replace(
+            self._report, spares=tuple(str(each.address) for each in observation.outsiders)
+        )
         if inspection and not fresh:
             await self._sampler.sample(self._fleet, self._snapshot, spec)
         if is_syncing(self._snapshot):

@@ -40,7 +40,7 @@ from ctl.core.commands.durations import Duration
 from ctl.core.commands.report_files import html_option, require_writable, write_pages
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.full_disks import changes_topology, require_surviving_copies
-from ctl.core.execute.read.gather import gather, require_own_addresses
+from ctl.core.execute.read.gather import require_own_addresses
 from ctl.core.render import json_output
 from ctl.core.render.console import say, stderr, stdout
 from ctl.core.render.formatting import duration, plural, write_outcome
@@ -182,10 +182,10 @@ def make_change(opts: ChangeOptions, planner: Planner) -> None:
     """Plans the change against the live cluster and proposes it. Raises CtlError."""
 
     async def plan() -> Change:
-        async with opts.where.fleet() as fleet:
-            snapshot = await gather(fleet, opts.where.seeds, with_outsiders=True)
+        async with opts.location.deployment() as deployment:
+            snapshot = await deployment.look(opts.where.seeds)
             require_own_addresses(snapshot.members)
-            return await planner(fleet, snapshot)
+            return await planner(deployment.fleet, snapshot)
 
     propose(opts, run(plan))
 

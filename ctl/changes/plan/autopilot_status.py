@@ -45,6 +45,7 @@ class Report:
     reason: str
     hint: str = ""
     actions: tuple[Action, ...] = ()
+    spares: tuple[str, ...] = ()  # addresses
 
     def in_state(self, state: State, reason: str, hint: str = "") -> Report:
         return replace(self, state=state, reason=reason, hint=hint)
@@ -129,7 +130,8 @@ def parse_report(text: str) -> Report | None:
         fields = json.loads(unquote(text))
         actions = tuple(map(_action, fields["actions"][-ACTIONS_MAX:]))
         state = _one_of(State, fields["state"])
-        return Report(_text(fields["who"]), state, _text(fields["reason"]), _text(fields["hint"]), actions)
+        who, reason, hint = (_text(fields[name]) for name in ("who", "reason", "hint"))
+        return Report(who, state, reason, hint, actions, tuple(map(_text, fields.get("spares", ()))))
     except _MALFORMED:
         return None
 

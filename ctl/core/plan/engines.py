@@ -28,6 +28,9 @@ RESTART_ALL = (
     "Read docs/upgrading.md first: nodes without snapshots or an AOF lose their data, unless you back it up."
 )
 SHOAL_AS_REPLICA = "9.0.0"
+UPGRADE_FIRST = "Upgrade the other nodes first: `ctl cluster upgrade`."
+BUS_PROTECTION = "cluster-bus-port-protected-mode"
+ALLOW_MIXING = f"ctl cluster set-config {BUS_PROTECTION} no masterauth --stdin"
 
 
 def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
@@ -39,6 +42,11 @@ def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
 def is_supported_shoal(server: str) -> bool:
     """Whether it is the last release or newer. ctl expects no more of an older one than of Valkey."""
     return is_since(server, ("shoal", tuple(map(int, LAST_RELEASE.split(".")))))
+
+
+def uses_key(server: str) -> bool:
+    """Whether it proves itself to other members with the cluster's key, and so needs no masterauth."""
+    return is_since(server, ("shoal", (0, 15)))
 
 
 def is_outdated_shoal(server: str) -> bool:

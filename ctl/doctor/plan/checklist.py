@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
+from ctl.core.plan.engines import BUS_PROTECTION, uses_key
 from ctl.core.plan.sizes import size
 from ctl.doctor.plan import balance, load
 from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number
@@ -22,6 +23,7 @@ from ctl.health.plan.findings import backups, disks, logins, nodes, replication,
 from ctl.health.plan.findings.finding import SEVERITIES, Check, Finding
 from ctl.roles.plan.durable import CONFIRMED
 from ctl.snapshot import Member, keys_by_database
+from ctl.text import listed
 
 __all__ = ["CHECKLIST", "diagnose"]
 
@@ -72,10 +74,10 @@ def evictable_databases(examination: Examination) -> Iterator[Finding]:
     exposed: dict[Member, set[int]] = {}
     protected: set[int] = set()
     for member in examination.answering():
-        listed = examination.directive(member, "maxmemory-protected-databases")
+        given = examination.directive(member, "maxmemory-protected-databases")
         evicts = number(member, "maxmemory") and info(member, "maxmemory_policy") != "noeviction"
-        if member.view and evicts and listed is not None:
-            protected |= (own := set(map(int, listed.split())))
+        if member.view and evicts and given is not None:
+            protected |= (own := set(map(int, given.split())))
             if others := set(keys_by_database(member.view.info)) - own - {0}:
                 exposed[member] = others
     if databases := set[int]().union(*exposed.values()):
@@ -219,6 +221,32 @@ def access(examination: Examination) -> Iterator[Finding]:
         )
 
 
+def bus_protection(examination: Examination) -> Iterator[Finding]:
+    """Checks that a password protects the bus too. With tls-cluster, certificates do."""
+    others = [member.name for member in examination.answering() if not uses_key(member.server)]
+    upgrade = f"Upgrade or remove {listed(others)}" if others else "Start or remove the nodes that are down"
+    for bus, why, action in (
+        ("off", f"{BUS_PROTECTION} is no", f"ctl cluster set-config {BUS_PROTECTION} yes"),
+        ("pending", "a member has yet to prove that it has the cluster's key", upgrade),
+    ):
+        exposed = [
+            member
+            for member in examination.answering()
+            if (shared := examination.inspection.facts_of(member).shared) and shared.bus == bus
+            if examination.directive(member, "tls-cluster") != "yes"
+        ]
+        if exposed:
+            is_needed = bus == "off" and bool(others)
+            yield Finding(
+                "info" if is_needed else "warning",
+                "unprotected-bus",
+                f"no password protects the bus of {everywhere(examination, exposed)}: {why}",
+                "Whoever reaches the bus port can pose as a member, read published messages, and take slots.",
+                ids(exposed),
+                f"{upgrade}, then: {action}" if is_needed else action,
+            )
+
+
 def _takes_strangers(examination: Examination, member: Member) -> bool:
     return examination.directive(member, "protected-mode") == "no" and not _loopback_only(
         examination.directive(member, "bind")
@@ -323,6 +351,7 @@ CHECKS: tuple[Check, ...] = (
 )
 CHECKLIST: tuple[ChecklistItem, ...] = (
     access,
+    bus_protection,
     persistence,
     durability,
     memory_limit,

@@ -15,7 +15,7 @@ from ctl.backup.plan.selection import KeySelection
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.keys.routes import SlotRouter
 from ctl.core.execute.read.gather import gather, some_are_silent
-from ctl.core.execute.read.sharing import can_share, publish
+from ctl.core.execute.read.sharing import shares_users
 from ctl.core.execute.read.users import give_users, save, users_of
 from ctl.errors import CtlError, UnreachableError
 from ctl.inspection import user_digest
@@ -165,17 +165,14 @@ async def _save_all(
     outcome: RestoreResult,
     local: LocalCluster | None,
 ) -> None:
-    if not users:
+    if not users or await shares_users(fleet, snapshot.views[0].address):
         return
-    if is_shared := await can_share(fleet, snapshot):
-        outcome.notes.extend(await publish(fleet, snapshot, users=sorted(users)))
     for view in snapshot.views:
         try:
             async with keeping_edits(local, view.address, fleet, outcome.notes.append):
                 await save(fleet, view.address)
         except CtlError as error:
-            if not is_shared:
-                outcome.notes.append(f"The ACL users last only until a restart: {error.text}.")
+            outcome.notes.append(f"The ACL users last only until a restart: {error.text}.")
 
 
 async def give_user(fleet: Fleet, servers: Mapping[Address, str], name: str, rules: str) -> str:

@@ -38,7 +38,7 @@ def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bo
     """Stop the nodes of a local cluster.
 
     Stops all of them, or the named ones: NODE is an address, a port, an ID or an ID prefix. The nodes
-    save unsaved users and settings to their files and exit cleanly (SIGTERM).
+    exit cleanly (SIGTERM). Users and the cluster's settings are kept; what was set on one Shoal node is not.
     """
     stop_nodes(local_cluster(directory), nodes, timeout, as_json=as_json)
 

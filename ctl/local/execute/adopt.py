@@ -104,11 +104,13 @@ def _without_keys(nodes_files: Iterable[Path]) -> Iterator[tuple[Path, str]]:
     """The shared settings beside these files, without the keys that open the original. Raises CtlError."""
     for path in filter(Path.exists, (each.with_name(f"{each.name}.settings") for each in nodes_files)):
         try:
-            saved = json.loads(read_text(path))
-            saved["entries"] = {name: each for name, each in saved["entries"].items() if name[:4] != "key "}
+            first, *changes = read_text(path).split("\n")
+            lines = [json.loads(line) for line in (first, *changes[:-1])]  # the last is empty, or was cut off
+            for line in lines:
+                line["entries"] = {name: each for name, each in line["entries"].items() if name[:4] != "key "}
         except (ValueError, LookupError, TypeError, AttributeError):
             raise CtlError(f"{path} is corrupt", "Copy it again.") from None
-        yield path, json.dumps(saved)
+        yield path, "".join(f"{json.dumps(line)}\n" for line in lines)
 
 
 def _own_nodes_file(cluster: LocalCluster, node: LocalNode) -> Path:

@@ -3,6 +3,8 @@
 Newer versions of Redis refuse a bus without TLS unless that directive is `no`, and servers that do not know
 it refuse the line. Versions do not tell them apart, because of backports and development builds. So the
 program is asked, with arguments that make it exit before it opens anything.
+
+Shoal's nodes protect their bus with the cluster's key, so only the operator may give them a `no`.
 """
 
 from __future__ import annotations
@@ -14,29 +16,36 @@ from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 
+from ctl.core.plan.engines import BUS_PROTECTION
 from ctl.errors import CtlError
 from ctl.local.execute.node_conf import unquoted
 from ctl.local.execute.node_files import put, read_directives, read_text
+from ctl.local.execute.prefork import OWN_SERVER
 
-DIRECTIVE = "cluster-bus-port-protected-mode"
 ANSWER_TIMEOUT_S = 20.0
-_WAIVER = re.compile(rf"""(?im)^[ \t]*{DIRECTIVE}[ \t]+["']?no["']?[ \t\r]*$\n?""")
+_WAIVER = re.compile(rf"""(?im)^[ \t]*{BUS_PROTECTION}[ \t]+["']?no["']?[ \t\r]*$\n?""")
+_OWN_WAIVER = f"{BUS_PROTECTION} no\n"
 
 
 def fit_bus_protection(confs: Iterable[Path], server: Sequence[str]) -> None:
-    """Gives `server` Shoal's default, `no`. A `yes` always stays, so that no node starts without TLS then.
+    """Gives Redis a `no` above the file's heading, and takes it back for Shoal. A `yes` always stays.
 
     The node itself reports a file that cannot be read, or that could not be changed.
     """
     knows = cache(partial(_knows_directive, server))
+    is_shoal = cache(
+        lambda: server == OWN_SERVER or b"shoal_version" in (_output(server, "--version") or b"")
+    )
     for conf in confs:
         with suppress(CtlError):
-            given = {name: unquoted(value).lower() for name, value in read_directives(conf)}
+            text, given = read_text(conf), {n: unquoted(value).lower() for n, value in read_directives(conf)}
             is_plain = given.get("cluster-enabled") == "yes" and given.get("tls-cluster") != "yes"
-            if DIRECTIVE not in given and is_plain and knows():
-                put(conf, f"{DIRECTIVE} no\n{read_text(conf)}")
-            elif given.get(DIRECTIVE) == "no" and knows() is False:
-                put(conf, _WAIVER.sub("", read_text(conf)))
+            if text.startswith(f"{_OWN_WAIVER}# Written by ctl") and is_shoal():
+                put(conf, text.removeprefix(_OWN_WAIVER))
+            elif BUS_PROTECTION not in given and is_plain and not is_shoal() and knows():
+                put(conf, _OWN_WAIVER + text)
+            elif given.get(BUS_PROTECTION) == "no" and not is_shoal() and knows() is False:
+                put(conf, _WAIVER.sub("", text))
 
 
 def _knows_directive(server: Sequence[str]) -> bool | None:
@@ -44,9 +53,14 @@ def _knows_directive(server: Sequence[str]) -> bool | None:
 
     Redis 8 reports an unknown directive late, hence the bad port.
     """
+    output = _output(server, f"--{BUS_PROTECTION}", "unsure", "--port", "none")
+    return None if output is None else b"'yes' or 'no'" in output
+
+
+def _output(server: Sequence[str], *args: str) -> bytes | None:
     try:
         done = subprocess.run(
-            [*server, f"--{DIRECTIVE}", "unsure", "--port", "none"],
+            [*server, *args],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=ANSWER_TIMEOUT_S,
@@ -54,4 +68,4 @@ def _knows_directive(server: Sequence[str]) -> bool | None:
         )
     except (OSError, subprocess.TimeoutExpired):
         return None
-    return b"'yes' or 'no'" in done.stdout + done.stderr
+    return done.stdout + done.stderr

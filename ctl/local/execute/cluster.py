@@ -512,7 +512,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
     programs = {cluster.conf_path(node): server or cluster.server_of(node) for node in nodes}
     if OWN_SERVER in programs.values():
         require_current(cluster)
-    for program in set(programs.values()) - {OWN_SERVER}:
+    for program in set(programs.values()):
         fit_bus_protection((conf for conf in programs if programs[conf] == program), program)
     for node in nodes:
         if not node.is_sentinel:

@@ -7,11 +7,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from ctl.access.plan.passwords import NODES
+from ctl.core.plan.engines import BUS_PROTECTION
 from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
 from ctl.local.execute.cluster import LocalCluster, LocalNode
 from ctl.local.execute.includes import GENERATED
-from ctl.local.execute.node_conf import ZONE, Directive, quoted, render, shifted
+from ctl.local.execute.node_conf import ZONE, Directive, quoted, render, shifted, unquoted
 from ctl.local.execute.node_files import (
     included_text,
     parse_directives,
@@ -94,6 +95,12 @@ def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Ite
             yield name, quoted(str(users[1]))
         elif name not in OF_ONE_NODE and not (name == "user" and value.partition(" ")[0] in without):
             yield name, value
+
+
+def would_require_key(cluster: LocalCluster) -> bool:
+    """Whether a new node would admit only members that have the cluster's key. Raises CtlError."""
+    is_off = unquoted(dict(common_directives(cluster)).get(BUS_PROTECTION, "")).lower() == "no"
+    return local.is_own(cluster.server) and bool(cluster.credentials.password) and not is_off
 
 
 def _template_lines(conf: Path) -> list[Directive]:

@@ -48,6 +48,8 @@ _SINGLE_ARG = frozenset(
 _USUAL_USER = {"user", "default", "on", "~*", "&*", "+@all"}
 _IMPLIED_RULES = {"sanitize-payload", "alldbs"}
 _PORTS = ("metrics-port", "cluster-announce-port", "cluster-announce-tls-port", "cluster-announce-bus-port")
+# By default a primary waits five seconds for more replicas to share a snapshot; pointless here.
+_NO_SYNC_DELAY = ("repl-diskless-sync-delay", "0")
 _ROLE = ("replicaof", "slaveof")
 _QUOTED = r'"([^"\\]|\\.)*"'
 
@@ -131,7 +133,7 @@ def render(
         ("cluster-enabled", "yes"),
         ("cluster-config-file", "nodes.conf"),
         *([("tls-cluster", "yes")] if tls else []),
-        *_replication(extra),
+        _NO_SYNC_DELAY,
     ]
     if _needs_announcing(host):
         base.append(("cluster-announce-ip", host))
@@ -147,7 +149,9 @@ def render_server(
     primary: Address | None,
 ) -> str:
     """Like `render`, for a standalone server; a replica of `primary` if that is given."""
-    base = [*_location_directives(host, port, directory, tls), *_replication(extra)]
+    base = [*_location_directives(host, port, directory, tls), _NO_SYNC_DELAY]
+    if password := dict(extra).get("requirepass"):
+        base.append(("masterauth", password))
     if _needs_announcing(host):
         base.append(("replica-announce-ip", host))
     if primary is not None:
@@ -204,15 +208,6 @@ def _location_directives(host: str, port: int, directory: Path, tls: TlsOptions 
         ("dir", quoted(str(directory))),
         ("logfile", quoted(str(directory / "node.log"))),
         ("daemonize", "no"),
-    ]
-
-
-def _replication(extra: Sequence[Directive]) -> list[Directive]:
-    password = dict(extra).get("requirepass")
-    return [
-        # By default a primary waits five seconds for more replicas to share a snapshot; pointless here.
-        ("repl-diskless-sync-delay", "0"),
-        *([("masterauth", password)] if password else []),
     ]
 
 

@@ -2,6 +2,7 @@
 
 That state is users made with ACL SETUSER and settings made with CONFIG SET. The nodes write the files
 themselves. What was edited in a file since its baseline is then put back: it is meant for the next start.
+A Shoal cluster saves its users and settings itself, and a node's own settings are to end with its process.
 
 A client may also have made a node write or load the file, so that a change since the baseline is no edit. If
 that was the last write, nothing was edited. Otherwise the file wins for directives and the node for users,
@@ -23,6 +24,7 @@ import trio
 from ctl.access.plan.users import parse_users
 from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors, concurrently
 from ctl.core.execute.read.settings import readable_settings
+from ctl.core.execute.read.sharing import shares_users
 from ctl.core.execute.read.users import rewrite_config, save, users_of
 from ctl.errors import CtlError
 from ctl.inspection import parse_config
@@ -31,8 +33,18 @@ from ctl.local.execute.cluster import LocalCluster, LocalNode
 from ctl.local.execute.first_aof import loaded_aof
 from ctl.local.execute.includes import copy_included_edits, loaded_directives, override_included
 from ctl.local.execute.log_files import tail
-from ctl.local.execute.node_conf import differing, lines_by_name, reconciled, without_usual_user
-from ctl.local.execute.node_files import included_text, put, read_text, saved_watch, settings_files
+from ctl.local.execute.node_conf import differing, lines_by_name, reconciled, unquoted, without_usual_user
+from ctl.local.execute.node_files import (
+    DATA_NAMES,
+    included_text,
+    loaded_file,
+    put,
+    read_directives,
+    read_text,
+    saved_watch,
+    settings_files,
+    working_directory,
+)
 from ctl.local.execute.stop_record import info_of
 from ctl.local.plan.log_lines import parse_line
 from ctl.snapshot import Address, parse_info, server_name
@@ -44,8 +56,13 @@ LOG_LINES = 10_000
 LOG_PRECISION_S = 0.001
 
 
-async def save_state(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet) -> list[str]:
-    """Returns notes on what could not be saved, and on conflicts between a node and its files."""
+async def save_state(
+    cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: Fleet, *, with_shared: bool = False
+) -> list[str]:
+    """Returns notes on what could not be saved, and on conflicts between a node and its files.
+
+    `with_shared` is for files that will be read without the cluster's users and settings.
+    """
     notes: defaultdict[int, list[str]] = defaultdict(list)
     writing: defaultdict[Path, trio.Lock] = defaultdict(trio.Lock)  # nodes may share a file of users
 
@@ -56,6 +73,8 @@ async def save_state(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: F
             if node.is_sentinel:
                 await _save_sentinel(cluster, node, users)
                 return
+            if not with_shared and await _can_restart_unsaved(cluster, node, fleet):
+                return
             async with writing[users], keeping_edits(cluster, address, fleet, note):
                 await save(fleet, address, loaded_aof(cluster, address))
         except CtlError as error:
@@ -63,6 +82,20 @@ async def save_state(cluster: LocalCluster, nodes: Iterable[LocalNode], fleet: F
 
     await concurrently(partial(one, node) for node in nodes if node.running)
     return [note for port in sorted(notes) for note in notes[port]]
+
+
+async def _can_restart_unsaved(cluster: LocalCluster, node: LocalNode, fleet: Fleet) -> bool:
+    """Not if node.conf has an old password, or would make the node load a file that lacks data."""
+    address, conf = cluster.address(node), cluster.conf_path(node)
+    if not await shares_users(fleet, address):
+        return False
+    now = await readable_settings(fleet, address, "requirepass", "appendonly", "dir", *DATA_NAMES)
+    saved = read_directives(conf)
+    return (
+        now.get("requirepass") == unquoted(dict(saved).get("requirepass", ""))
+        and loaded_file([*now.items()]) == loaded_file(saved)
+        and Path(now.get("dir", "")).resolve() == working_directory(conf.parent, saved).resolve()
+    )
 
 
 async def _save_sentinel(cluster: LocalCluster, node: LocalNode, users: Path) -> None:

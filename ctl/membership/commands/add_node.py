@@ -15,10 +15,11 @@ from ctl.core.commands.common import Verb, maxmemory_option
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.gather import view_of
 from ctl.core.execute.read.inspection import inspection_of
-from ctl.core.plan.engines import INSTALLED, check_compatible
+from ctl.core.execute.read.sharing import require_admitted
+from ctl.core.plan.engines import INSTALLED, UPGRADE_FIRST, check_compatible, uses_key
 from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.errors import UsageError
-from ctl.local.execute.membership import next_port
+from ctl.local.execute.membership import next_port, would_require_key
 from ctl.membership.execute.create import resolve
 from ctl.membership.plan.add_remove import check_role, place_node, plan_add, zones_of
 from ctl.membership.plan.create import require_empty
@@ -27,7 +28,7 @@ from ctl.roles.plan.failover import find_one
 from ctl.roles.plan.voters import WITNESS_ZONE, with_witness
 from ctl.slots.plan import one_shard
 from ctl.slots.plan.unsharded import require_agreement
-from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
 
 
 @click.command("add-node", cls=Verb, example="ctl cluster add-node 10.0.0.7:6379 --replica")
@@ -99,6 +100,12 @@ def command(
         servers = {member.server for member in combined.members if member.server}
         servers |= set() if view else {INSTALLED}  # of a node that ctl starts
         check_compatible(servers, "Add a node that runs the same server, or Shoal.")
+        if view is not None:
+            await require_admitted(
+                fleet, [view] if uses_key(server_name(view.info)) else snapshot.views, servers
+            )
+        elif opts.where.local and not all(map(uses_key, servers)) and would_require_key(opts.where.local):
+            raise PlanError("a new node has a password, and refuses members without the key", UPGRADE_FIRST)
         if view is not None and view.unsharded != snapshot.unsharded:
             require_agreement(combined)
         looked = await inspection_of(fleet, combined, count_keys=False)

@@ -30,6 +30,7 @@ from ctl.core.commands.common import (
 from ctl.core.commands.durations import Duration
 from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.core.execute.read.inspection import inspection_of
+from ctl.core.execute.read.sharing import require_admitted
 from ctl.core.plan.engines import check_compatible
 from ctl.core.plan.proxy import proxy_directives
 from ctl.core.plan.steps import Note, OnEvent
@@ -303,6 +304,8 @@ def _local_spec(
 ) -> LocalSpec:
     parsed = with_password(parse_options(node_option, directives), credentials)
     check_host(host, parsed)
+    if server not in (None, "shoal") and (password := dict(parsed).get("requirepass")):
+        parsed = _with_defaults({"masterauth": password}, parsed)
     if zones and ZONE in dict(parsed):
         raise UsageError(f"--zones and the directive {ZONE} are mutually exclusive", "Give only one of them.")
     if write_alone:
@@ -396,9 +399,9 @@ async def _plan(
         with_data = len(nodes) - opts.witness
         layout = with_voters(plan_layout(nodes[:with_data], replicas), nodes[with_data:], opts.voters)
         combined = ClusterSnapshot(tuple(nodes))
-        check_compatible(
-            {member.server for member in combined.members}, "Name nodes that run the same server, or Shoal."
-        )
+        servers = {member.server for member in combined.members}
+        check_compatible(servers, "Name nodes that run the same server, or Shoal.")
+        await require_admitted(fleet, nodes, servers)
         require_agreement(combined)
         require_one_primary(nodes, len(layout.shards), f"Give --replicas {with_data - 1}.")
         drift = differences(await inspection_of(fleet, combined, count_keys=False))

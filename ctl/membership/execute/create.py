@@ -259,6 +259,10 @@ async def join(
             is_undone = await _disband(fleet, [node.address for node in layout.nodes])
             reset = "" if is_undone else "send CLUSTER RESET HARD to each node, and "
             raise SilentBusError(error.text, f"{error.hint} Then {reset}repeat the command.") from error
+        if credentials.password:  # any shared change gives all nodes the key, which else takes a second
+            await call_each(
+                fleet, [layout.nodes[0].address], ("CLUSTER", "UNSHARE", "DIRECTIVE", "masterauth")
+            )
         if layout.voters:
             await _name_voters(layout, fleet, on_event, min(deadline - trio.current_time(), stall_s))
         elif len(layout.nodes) > FEW_NODES:  # the plan's last step has just asked them all

@@ -23,14 +23,18 @@ from ctl.changes.plan.only_copy import may_have_data_file, require_other_copy, r
 from ctl.core.execute.bus_probe import require_announced
 from ctl.core.execute.read.gather import gather_only, pause_after, refused, view_of
 from ctl.core.execute.read.inspection import inspection_of
+from ctl.core.execute.read.sharing import give_key, publish, shares_users
 from ctl.core.execute.read.users import give_users, save, shared_users
 from ctl.core.execute.runner import run
+from ctl.core.plan.engines import uses_key
 from ctl.core.plan.steps import Event, Plan, Waiting
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.inspection import parse_library_codes
 from ctl.local.execute import membership as local_growth
 from ctl.local.execute.cluster import LocalCluster, kept_files, wait_ready
 from ctl.local.execute.kept_files import move_kept_copies
+from ctl.local.execute.node_conf import password_in
+from ctl.local.execute.node_files import read_text
 from ctl.local.execute.ports import require_free
 from ctl.local.execute.reservations import reserved_ports
 from ctl.local.execute.save_state import save_state
@@ -74,7 +78,11 @@ def _local(context: ChangeContext) -> LocalCluster:
 
 async def start_node(context: ChangeContext, step: Start) -> None:
     cluster = _local(context)
-    for note in await save_state(cluster, [local_growth.pattern(cluster)], context.fleet):
+    pattern, login = local_growth.pattern(cluster), context.credentials
+    lacks_login = bool(login.user) or (login.password or "") != password_in(
+        read_text(cluster.conf_path(pattern))
+    )
+    for note in await save_state(cluster, [pattern], context.fleet, with_shared=lacks_login):
         context.note(note)
     async with reserved_ports(lambda _: [step.address.port]):
         require_free(cluster.host, {step.address.port} - {node.port for node in cluster.running})
@@ -139,6 +147,7 @@ async def join(context: ChangeContext, step: Join) -> None:
             await _drop_definitions(context, newcomer.address)
         if needs_new_id(newcomer) and not step.node:
             newcomer = await with_new_id(context.fleet, newcomer, context.note)
+    await give_key(context.fleet, members, newcomer.address)
     await _make_durable(context, newcomer, members)
     await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
     on_event = partial(_say_waiting, context)
@@ -185,9 +194,11 @@ async def _make_durable(context: ChangeContext, newcomer: NodeView, members: lis
     try:
         await save_directives(context, member, values)
     except CtlError as error:
-        context.note(f"{newcomer.address} has {shown} only until it restarts: {error.text}.")
-    else:
-        context.note(f"{newcomer.address} now has the cluster's {shown}.")
+        if not (uses_key(member.server) and await shares_users(context.fleet, members[0].address)):
+            context.note(f"{newcomer.address} has {shown} only until it restarts: {error.text}.")
+            return
+        await publish(context.fleet, ClusterSnapshot(tuple(members)), values)
+    context.note(f"{newcomer.address} now has the cluster's {shown}.")
 
 
 async def restore_roles(context: ChangeContext, nodes: Collection[str]) -> None:

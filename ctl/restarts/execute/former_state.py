@@ -19,6 +19,7 @@ from ctl.core.execute.connect.call import call_each, read_info
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.settings import readable_settings
+from ctl.core.execute.read.sharing import shares_users
 from ctl.core.execute.read.users import delete_users, give_users, reported_users, save, users_of
 from ctl.errors import CtlError, UnreachableError
 from ctl.health.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
@@ -243,7 +244,7 @@ class StateKeeper:
             assert member.address is not None, "it answered"
             if await self._run_id(member, timeout_s) == users.run_id:
                 continue
-            if self._restores:
+            if self._restores and not await shares_users(self._fleet, member.address):
                 wanted = users.own
                 with suppress(UnreachableError):  # only a change on all other nodes counts
                     wanted = wanted and users.updated(await self._others(member))

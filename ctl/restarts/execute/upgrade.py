@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import NoReturn
 
 import trio
@@ -25,8 +26,10 @@ from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.core.execute.read.aof import NoAofError, await_aof
 from ctl.core.execute.read.gather import gather_only, pause_after
 from ctl.core.execute.read.settings import current_settings, readable_settings
+from ctl.core.execute.read.sharing import shares_users
 from ctl.core.execute.read.users import reported_users, users_of
 from ctl.core.plan.bus_contact import STEADY_S, BusContact
+from ctl.core.plan.engines import uses_key
 from ctl.core.plan.steps import Event, Note, OnEvent, PlanError
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.health.plan.findings.disks import cannot_append
@@ -296,7 +299,8 @@ class _NodeUpgrade:
 
     async def _keep(self) -> None:
         cluster, node = self._local()
-        for note in await save_state(cluster, [node], self._context.fleet):
+        is_leaving = not uses_key(self._step.after)
+        for note in await save_state(cluster, [node], self._context.fleet, with_shared=is_leaving):
             self._context.note(note)
 
     async def _secure_only_copy(self, snapshot: ClusterSnapshot) -> None:
@@ -358,6 +362,8 @@ class _NodeUpgrade:
         if member is None or member.view is None:
             return
         fleet, node = self._context.fleet, member.view.address
+        if uses_key(self._step.before) and await shares_users(fleet, node):
+            return  # it has the cluster's users, which may have changed meanwhile
         there = await users_of(fleet, node) or {}
         give_back = add_unsaved_users if self._step.server else restore_users
         for note in await give_back(fleet, node, member.server, users):
@@ -420,6 +426,8 @@ class _NodeUpgrade:
         cluster, node = self._local()
         self._context.say(f"start {self._name}")
         translate(settings_files(cluster.conf_path(node)), name)
+        if name.startswith(("redis ", "valkey ")):  # or on its return, Shoal would refuse the other members
+            Path(f"{cluster.nodes_path(node)}.settings").unlink(missing_ok=True)
         cluster = self._context.local = local.launch(cluster, [node], server)
         [node] = [each for each in cluster.nodes if each.port == node.port]
         await local.wait_ready(cluster, [node], self._context.fleet, timeout_s=self._context.timeout_s)

@@ -24,7 +24,7 @@ from ctl.core.execute.keys.rdb import READ_BYTES, Cutter, kind_in
 from ctl.core.execute.keys.replication_link import link_errors, open_link
 from ctl.core.execute.read.gather import view_of
 from ctl.core.plan import proxy
-from ctl.core.plan.engines import limits_databases, replica_version
+from ctl.core.plan.engines import limits_databases, replica_version, uses_key
 from ctl.errors import CtlError, RevertedError
 from ctl.local.execute import cluster as local
 from ctl.local.execute.cluster import LocalCluster, LocalNode
@@ -80,9 +80,8 @@ async def run_trial(context: ChangeContext, step: TrialStart) -> None:
     name = step.name or step.server[0]
     try:
         ports = {Address.parse(context.roster.name(node)).port for node in step.nodes}
-        for note in await save_state(
-            cluster, [node for node in cluster.nodes if node.port in ports], context.fleet
-        ):
+        nodes = [node for node in cluster.nodes if node.port in ports]
+        for note in await save_state(cluster, nodes, context.fleet, with_shared=not uses_key(step.name)):
             context.note(note)
         for part in _parts(cluster, snapshot, step):
             async with reserved_ports(lambda _: [next_port(cluster)]) as [port]:

@@ -7,12 +7,12 @@ from pathlib import Path
 import click
 
 from ctl.core.commands.addresses import node_name
-from ctl.core.commands.common import Addresses, json_option, run, target, target_options
+from ctl.core.commands.common import GLANCE_S, Addresses, json_option, run, target, target_options
 from ctl.core.commands.passthrough import PassthroughVerb
 from ctl.core.execute.connect.call import call_each
 from ctl.core.execute.connect.redirects import REDIRECTS
 from ctl.core.execute.read.gather import gather, require_joined, require_own_addresses
-from ctl.core.execute.read.sharing import call_shared
+from ctl.core.execute.read.sharing import call_shared, messenger, sharing_prefix
 from ctl.core.render import json_output, replies
 from ctl.core.render.console import say
 from ctl.errors import EXIT_FAILED
@@ -45,19 +45,26 @@ def command(
     Options may stand before or after the command; everything after -- is sent as it is. Exits with 1 when a
     node answers with an error, or not at all. To read or write keys, use `ctl shell`.
 
-    For all nodes of a Shoal cluster, ACL SETUSER, ACL DELUSER and CONFIG SET change the cluster itself: the
-    change is saved, and a node that is down gets it when it returns.
+    For all nodes of a Shoal cluster, CONFIG SET changes the cluster itself; with --node it lasts until the
+    node restarts. ACL SETUSER, ACL DELUSER and ACL LOAD always change the cluster. Such a change succeeds
+    although a node is down: ctl names that node, and it catches up when it returns.
     """
     where = target(addr, directory, user, password)
-    late: list[str] = []
+    notes: list[str] = []
 
     async def ask() -> dict[str, Reply]:
         async with where.fleet() as fleet:
-            snapshot = await gather(fleet, where.seeds, with_outsiders=True)
+            patience_s = None if sharing_prefix(args) is None else GLANCE_S
+            snapshot = await gather(fleet, where.seeds, patience_s=patience_s, with_outsiders=True)
             chosen = select(require_joined(snapshot), node)
             require_own_addresses(chosen)
             if node == "all" and (shared := await call_shared(fleet, snapshot, args)) is not None:
-                late.extend(member.name for member in chosen if str(member.address) not in shared)
+                if not sharing_prefix(args):
+                    notes.append(
+                        f"the cluster's users are now those in the ACL file of {messenger(snapshot)}"
+                    )
+                if late := [member.name for member in chosen if str(member.address) not in shared]:
+                    notes.append(f"{listed(late, 'is')} cut off or down, and will get the change later")
                 return shared
             # A lost member may have no address, or one that is another member's now.
             at = {m.address: m for m in sorted(chosen, key=lambda m: m.reachable)}
@@ -76,8 +83,8 @@ def command(
             say("\n".join(replies.lines(reply) if len(answers) == 1 else replies.of_node(name, reply)))
         if any(error.code in REDIRECTS for error in errors):
             say("ctl: `ctl shell` sends a command only to the node that has its key", err=True)
-    if late and not errors:
-        say(f"ctl: {listed(late, 'is')} cut off or down, and will get the change later", err=True)
+    for note in () if errors else notes:
+        say(f"ctl: {note}", err=True)
     if errors:
         ctx.exit(EXIT_FAILED)
 

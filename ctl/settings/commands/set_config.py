@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 from typing import Any
 
 import click
 
 from ctl.access.execute.default_user import replaced_rules
 from ctl.changes.commands.change import ChangeOptions, build, change_options, make_change
+from ctl.changes.execute.journal.deployment import Deployment
 from ctl.changes.plan.change import Change, Step
 from ctl.changes.plan.step_titles import shown_value
+from ctl.core.commands.common import GLANCE_S, run
 from ctl.core.commands.passthrough import PassthroughVerb
-from ctl.core.execute.connect.fleet import Fleet
+from ctl.core.execute.connect.fleet import Fleet, LiveFleet
 from ctl.core.execute.read.settings import current_settings, require_accepted
 from ctl.core.execute.read.sharing import can_share
+from ctl.core.plan.engines import uses_key
 from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.health.plan.findings.drift import is_shareable
@@ -42,22 +46,28 @@ from ctl.text import listed
 def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any) -> None:
     """Set directives on all nodes, or on none.
 
-    Every node has to accept every value. If one refuses, the others get their old values back. The nodes save
-    the change unless --no-rewrite is given. In a cluster of Shoal nodes, one that is down gets it when it
-    returns, and the configuration files may be read-only.
+    Every node has to accept every value. If one refuses, the others get their old values back. The change is
+    saved unless --no-rewrite is given. A Shoal cluster saves it apart from the configuration files, and it
+    succeeds although a node is down: ctl names that node, and it catches up when it returns.
 
-    To change a password, use rotate-password: requirepass locks out clients that do not have the new one yet.
+    To change a password, use rotate-password: requirepass needs all nodes, and locks out present clients.
     Other users can see a command's arguments, so give a first password by --stdin. requirepass also sets
-    masterauth, with which replicas log in, unless they have a masteruser of their own.
+    masterauth where that is in use, unless replicas have a masteruser of their own.
     """
     given = pairs_of((*args, _typed(args[-1])) if reads else args)
+    opts = ChangeOptions.of(options)
+    may_share = not no_rewrite and all(map(is_shareable, given))
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
-        users = await current_settings(fleet, snapshot, ["masteruser"]) if "requirepass" in given else {}
-        values = with_masterauth(given, users)
+        values = given
+        if "requirepass" in given:
+            logins = await current_settings(fleet, snapshot, ["masteruser", "masterauth"])
+            is_needed = not all(uses_key(member.server) for member in snapshot.members if member.reachable)
+            if is_needed or any(each.get("masterauth") for each in logins.values()):
+                values = with_masterauth(given, logins)
         current = await current_settings(fleet, snapshot, list(values))
         replaced = await replaced_rules(fleet, snapshot, current, values)
-        is_shared = not no_rewrite and all(map(is_shareable, values)) and await can_share(fleet, snapshot)
+        is_shared = may_share and await can_share(fleet, snapshot)
         steps: tuple[Step, ...] = plan_set_config(
             snapshot,
             values,
@@ -90,7 +100,17 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
             title = f"set {shown} on {plural(len(snapshot.members) - len(silent), 'node')}"
         return await build(fleet, snapshot, "set-config", title, steps, *risks)
 
-    make_change(ChangeOptions.of(options), plan)
+    make_change(run(lambda: _without_silent(opts)) if may_share else opts, plan)
+
+
+async def _without_silent(opts: ChangeOptions) -> ChangeOptions:
+    """Options with which no step waits for a member that hangs, if the cluster will update that one."""
+    async with opts.location.deployment() as deployment:
+        snapshot = await deployment.look(opts.where.seeds, patience_s=GLANCE_S)
+        if not (snapshot.unreachable and await can_share(deployment.fleet, snapshot)):
+            return opts
+    silent = [at for at, why in snapshot.unreachable.items() if why.startswith("no answer")]
+    return replace(opts, connect=lambda: Deployment(LiveFleet(opts.where.credentials, silent)))
 
 
 def _typed(name: str) -> str:

@@ -6,7 +6,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+import trio
+
 from ctl.core.execute.connect.fleet import concurrently
+from ctl.core.execute.read.sharing import sharing_prefix
 from ctl.shell.execute.connections import Value, not_run, unconfirmed
 from ctl.shell.execute.router import Request, Retries, Router
 from ctl.shell.plan.policies import CHOOSE_NODE, DATABASE_WIDE, RECONFIGURING, SPLIT, WAITS, ByNode, Policy
@@ -15,10 +18,27 @@ from ctl.snapshot import OTHER_NODE, Address
 from ctl.text import listed
 from node.resp.client import LinkError, ReplyError
 
+HUNG_AFTER_S = 1.0
+
 
 async def broadcast(router: Router, request: Request, policy: Policy) -> Value:
     """Raises ReplyError if nothing was sent."""
+    prefix = sharing_prefix([arg.decode(errors="replace") for arg in request.argv])
+    if prefix is not None and await _shares_users(router):
+        await _list_nodes(router)
+        with trio.move_on_after(HUNG_AFTER_S):
+            await concurrently(partial(_require_own, router, node) for node in router.topology.nodes)
+        if failed := [str(node) for node, line in router.topology.nodes.items() if line.failed]:
+            router.notify(f"{listed(failed, 'has')} failed, and will get the change later")
+        return await router.call(Request(request.spec, [*map(str.encode, prefix), *request.argv]))
     return await ask_all(router, await _recipients(router, request, policy), request, policy)
+
+
+async def _shares_users(router: Router) -> bool:
+    argv = [b"CLUSTER", b"SHARED"]
+    reply = await router.call(Request(router.topology.table.find(argv), argv))
+    fields = fields_of(reply) if isinstance(reply, list) else reply
+    return isinstance(fields, dict) and b"bus" in fields and not fields[b"unsupported"]
 
 
 async def ask_all(router: Router, nodes: Sequence[Address], request: Request, policy: Policy) -> Value:

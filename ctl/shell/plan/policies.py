@@ -25,7 +25,7 @@ WRITING_SCRIPTS = frozenset({"eval", "evalsha", "fcall"})
 SCRIPTS = WRITING_SCRIPTS | {f"{name}_ro" for name in WRITING_SCRIPTS}
 WAITS = frozenset({"wait", "waitaof"})
 RECONFIGURING = frozenset({"acl|deluser", "acl|load", "acl|setuser", "config|set"})
-"""A failed node would return without these changes, so they are incomplete until it has them."""
+"""Unless the cluster shares these changes, they are incomplete until a failed node has them too."""
 
 
 class ByNode(dict[bytes, Any]):

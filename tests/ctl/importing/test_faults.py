@@ -405,9 +405,13 @@ def test_users_are_saved_without_import_mode(server: str | None, source: Side) -
     run(source, "ACL SETUSER app on nopass +get")
     with started(testing.Cluster(shards=1, replicas=0, server=server and program(server))) as target:
         assert "app" in imported(source, target, "--cutover", "--users")["users"]
-        text = Path(target.nodes[0].info("server")["config_file"]).read_text()
+        conf = Path(target.nodes[0].info("server")["config_file"])
+        text, users = (
+            conf.read_text(),
+            (conf if server else conf.with_name("nodes.conf.settings")).read_text(),
+        )
     run(source, "ACL DELUSER app")
-    assert "user app" in text
+    assert "user app" in users
     assert "import-mode" not in text
 
 

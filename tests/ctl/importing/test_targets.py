@@ -360,7 +360,8 @@ def test_keys_that_a_failover_loses_during_a_verification_are_not_equal(
             wait_until(lambda: primary.call("ROLE")[0] == b"slave")
 
     after(monkeypatch, Comparison, "compare_definitions", take_over)
-    with testing.Cluster(shards=1, replicas=1, config={"cluster-node-timeout": 60_000}) as cluster:
+    config, redis = {"cluster-node-timeout": 60_000}, program("redis-server")
+    with testing.Cluster(shards=1, replicas=1, config=config, server=redis) as cluster:
         primary, [replica] = cluster.primary_of("a"), cluster.replicas_of("a")
         replica.call("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong")
         primary.call("CLIENT", "KILL", "TYPE", "replica")

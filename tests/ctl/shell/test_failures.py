@@ -148,7 +148,7 @@ def test_a_change_of_users_or_settings_names_a_failed_replica(shell, shoal_clust
     replica.kill()
     wait_until(lambda: b"slave,fail " in primary.call("CLUSTER", "NODES"))
     for command in ("ACL DELUSER bob", "CONFIG SET timeout 500"):
-        assert f"UNREACHABLE {replica.address}" in shell(primary.url, *command.split(), status=3).output
+        assert f"{replica.address} has failed, and will get" in shell(primary.url, *command.split()).output
     assert shell.replies(primary.url, "CONFIG GET timeout") == [["timeout", "500"]]
 
 

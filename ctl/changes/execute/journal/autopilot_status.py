@@ -34,6 +34,7 @@ from ctl.changes.plan.autopilot_status import (
 from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
 from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.announcements import Announcer, announcements_at, announcing
+from ctl.core.execute.read.sharing import shares_users
 from ctl.core.execute.read.users import save
 from ctl.errors import CtlError, UnreachableError
 from ctl.inspection import PAUSE_USER, parse_map, text_of
@@ -92,6 +93,12 @@ async def read_status(fleet: Fleet, snapshot: ClusterSnapshot) -> AutopilotStatu
     record = latest(records.results.values())
     reports = await _reports(fleet, [*records.results, *records.refusals])
     return AutopilotStatus(reports, record if record and record.paused else None)
+
+
+async def read_spares(fleet: Fleet, snapshot: ClusterSnapshot) -> set[Address]:
+    """The spares of the autopilots that log in as ctl does. Another user could lure ctl's password away."""
+    reports = await _reports(fleet, _nodes(snapshot), fleet.credentials.user or "default")
+    return {Address.parse(spare) for report in reports for spare in report.spares}
 
 
 async def read_holds(fleet: Fleet, nodes: Iterable[Address], topic: str = HOLDS) -> set[Hold]:
@@ -169,7 +176,8 @@ async def _save(fleet: Fleet, nodes: Iterable[Address]) -> str:
 
     async def one(node: Address) -> str:
         try:
-            await save(fleet, node)
+            if not await shares_users(fleet, node):
+                await save(fleet, node)
         except CtlError as error:
             return error.text
         return ""
@@ -192,9 +200,9 @@ async def _store(fleet: Fleet, record: PauseRecord, first_rule: str, node: Addre
     await fleet.call(node, "ACL", "SETUSER", PAUSE_USER, first_rule, f"~{encode(record)}")
 
 
-async def _reports(fleet: Fleet, nodes: Iterable[Address]) -> tuple[Report, ...]:
+async def _reports(fleet: Fleet, nodes: Iterable[Address], user: str | None = None) -> tuple[Report, ...]:
     """One report per autopilot. If its copies differ, `acting` wins."""
-    announced = await _ask(nodes, partial(announcements_at, fleet, topic=REPORTS))
+    announced = await _ask(nodes, partial(announcements_at, fleet, topic=REPORTS, user=user))
     found = filter(None, (parse_report(text) for texts in announced.results.values() for text in texts))
     ordered = sorted(found, key=lambda report: (report.who, report.state == "acting"))
     return tuple({report.who: report for report in ordered}.values())

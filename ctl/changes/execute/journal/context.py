@@ -76,6 +76,7 @@ class ChangeContext:
     recorded_settings: FormerSettings | None = None
     shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
+    spares: set[Address] = field(default_factory=set)  # they stay known while their autopilot restarts
 
     @property
     def fleet(self) -> Fleet:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import resource
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from types import TracebackType
@@ -216,6 +216,19 @@ class Fleet:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self.disconnect()
+
+
+class LiveFleet(Fleet):
+    """Fails at once for the `absent` addresses, each of which might cost a timeout in every step."""
+
+    def __init__(self, credentials: Credentials, absent: Collection[Address | None]) -> None:
+        super().__init__(credentials)
+        self._absent = absent
+
+    async def connect(self, address: Address) -> Client:
+        if address in self._absent:
+            raise LinkError(str(address), "it has failed")
+        return await super().connect(address)
 
 
 @asynccontextmanager

@@ -98,8 +98,8 @@ async def announcing(credentials: Credentials, topic: str) -> AsyncIterator[Anno
         raise primary_exception(group) from None
 
 
-async def announcements_at(fleet: Fleet, node: Address, topic: str) -> list[str]:
-    """The texts that are announced on a node. Raises LinkError, ReplyError."""
+async def announcements_at(fleet: Fleet, node: Address, topic: str, user: str | None = None) -> list[str]:
+    """The texts that are announced on a node, by `user` or by anybody. Raises LinkError, ReplyError."""
     if not await _has_subscriber(fleet, node, topic):
         return []
     channels = await fleet.call(node, "PUBSUB", "CHANNELS", f"{topic}:*")
@@ -108,8 +108,8 @@ async def announcements_at(fleet: Fleet, node: Address, topic: str) -> list[str]
     if not ids:
         return []
     clients = text_of(await fleet.call(node, "CLIENT", "LIST", "ID", *ids[-ANNOUNCEMENTS_MAX:]))
-    found = re.findall(rf" name={topic}:(\S+) .*?\bidle=(\d+)", clients)
-    return [text for text, idle_s in found if int(idle_s) <= LEASE_S]
+    found = re.findall(rf" name={topic}:(\S+) .*?\bidle=(\d+)(?:.*? user=(\S+))?", clients)
+    return [text for text, idle_s, author in found if int(idle_s) <= LEASE_S and user in (None, author)]
 
 
 async def _has_subscriber(fleet: Fleet, node: Address, channel: str) -> bool:

@@ -1,28 +1,37 @@
-"""Uses the users and directives that a cluster of Shoal nodes shares, and saves apart from their files."""
+"""Uses the users, directives and key that a cluster of Shoal nodes shares, and saves apart from their files.
+
+The nodes share every change of users by themselves. A directive is the cluster's only through CLUSTER SHARE.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from ctl.core.execute.connect.call import call_each
 from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors
 from ctl.core.execute.read.gather import refused
-from ctl.core.execute.read.settings import current_settings
-from ctl.core.execute.read.users import reported_users
+from ctl.core.execute.read.settings import current_settings, readable_settings
+from ctl.core.plan.engines import ALLOW_MIXING, BUS_PROTECTION, UPGRADE_FIRST, is_supported_shoal, uses_key
+from ctl.core.plan.steps import PlanError
 from ctl.health.plan.findings.drift import is_shareable
-from ctl.inspection import SharedState, parse_shared, user_digest
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.inspection import SharedState, parse_shared
+from ctl.snapshot import Address, ClusterSnapshot, NodeView, server_name
 from node.resp.client import LinkError, Reply, ReplyError
 
-CHANGE_TIMEOUT_S = 15.0  # the node waits for members that hang
-_IN_PART = "ERR The cluster has the change"
-SHARED_COMMANDS = (("ACL", "SETUSER"), ("ACL", "DELUSER"), ("CONFIG", "SET"))
+CHANGE_TIMEOUT_S = 15.0
+IN_PART = "ERR The cluster has the change"
 
 
 async def shared_states(fleet: Fleet, nodes: Sequence[Address]) -> dict[Address, SharedState | None]:
     return {
         each.node: parse_shared(each.reply) for each in await call_each(fleet, nodes, ("CLUSTER", "SHARED"))
     }
+
+
+async def shares_users(fleet: Fleet, node: Address) -> bool:
+    """Whether the node's cluster saves the users, so that the node's own files need not."""
+    state = (await shared_states(fleet, [node]))[node]
+    return state is not None and state.is_in_force
 
 
 async def can_share(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
@@ -32,7 +41,8 @@ async def can_share(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
         return False
     states = (await shared_states(fleet, [view.address for view in snapshot.views])).values()
     silent = {member.node_id for member in snapshot.members if not member.reachable}
-    return all(state is not None and silent.isdisjoint(state.unsupported) for state in states)
+    is_mixed = len({bool(state and state.bus) for state in states}) > 1  # Remove in 0.16
+    return not is_mixed and all(state and silent.isdisjoint(state.unsupported) for state in states)
 
 
 def messenger(snapshot: ClusterSnapshot) -> Address:
@@ -40,10 +50,24 @@ def messenger(snapshot: ClusterSnapshot) -> Address:
     return min(snapshot.views, key=lambda view: sum(not line.link_up for line in view.others)).address
 
 
-async def change(fleet: Fleet, snapshot: ClusterSnapshot, *args: str) -> Reply:
-    """Sends CLUSTER with these arguments. Raises ReplyError, LinkError."""
-    encoded = [arg.encode(errors="surrogateescape") for arg in args]
-    return await fleet.call(messenger(snapshot), "CLUSTER", *encoded, timeout_s=CHANGE_TIMEOUT_S)
+def sharing_prefix(args: Sequence[str]) -> tuple[str, ...] | None:
+    """What precedes a command so that one node runs it for the cluster; None if no node can."""
+    match [arg.lower() for arg in args]:
+        case ["acl", "load"]:
+            return ()
+        case ["acl", "setuser" | "deluser", _, *_]:
+            return ("CLUSTER", "SHARE")
+        case ["config", "set", *pairs] if pairs and all(map(is_shareable, pairs[::2])):
+            return ("CLUSTER", "SHARE")
+    return None
+
+
+async def change(
+    fleet: Fleet, snapshot: ClusterSnapshot, *args: str, prefix: Sequence[str] = ("CLUSTER",)
+) -> Reply:
+    """Sends a command to the `messenger`. Raises ReplyError, LinkError."""
+    encoded = [arg.encode(errors="surrogateescape") for arg in (*prefix, *args)]
+    return await fleet.call(messenger(snapshot), *encoded, timeout_s=CHANGE_TIMEOUT_S)
 
 
 async def call_shared(
@@ -53,74 +77,78 @@ async def call_shared(
 
     Returns the reply for each node that has the change, by address. An error is given for all.
     """
-    if tuple(map(str.upper, args[:2])) not in SHARED_COMMANDS or len(args) < 3:
+    if (prefix := sharing_prefix(args)) is None or not await can_share(fleet, snapshot):
         return None
-    is_local = args[0].upper() == "CONFIG" and not all(is_shareable(name.lower()) for name in args[2::2])
-    if is_local or not await can_share(fleet, snapshot):
+    if not (prefix or await shares_users(fleet, messenger(snapshot))):  # Remove in 0.16
         return None
     nodes = [view.address for view in snapshot.views]
     try:
-        reply = await change(fleet, snapshot, "SHARE", *args)
+        reply = await change(fleet, snapshot, *args, prefix=prefix)
     except LinkError as error:
         return {str(node): ReplyError(error.reason) for node in nodes}
     except ReplyError as error:
-        if not error.text.startswith(_IN_PART):
-            return None if "'cluster|share'" in error.text else dict.fromkeys(map(str, nodes), error)
-        reply = error
+        return None if "'cluster|share'" in error.text else dict.fromkeys(map(str, nodes), error)
     digests = {node: state and state.digest for node, state in (await shared_states(fleet, nodes)).items()}
-    behind = [node for node in nodes if digests[node] != digests[messenger(snapshot)]]
-    if not (isinstance(reply, ReplyError) and behind):
-        return {str(node): reply for node in nodes if node not in behind}
-    # These nodes have no secret in common with the messenger, or it cannot reach their client ports.
-    direct = {each.node: each.reply for each in await call_each(fleet, behind, args)}
-    return {str(node): direct.get(node, direct[behind[0]]) for node in nodes}
+    return {str(node): reply for node in nodes if digests[node] == digests[messenger(snapshot)]}
 
 
 async def publish(
-    fleet: Fleet,
-    snapshot: ClusterSnapshot,
-    directives: Iterable[str] = (),
-    users: Iterable[str] = (),
-    texts: dict[str, str] | None = None,
+    fleet: Fleet, snapshot: ClusterSnapshot, directives: Iterable[str], texts: dict[str, str] | None = None
 ) -> list[str]:
     """Makes what ctl has set on each node the cluster's value, also for the nodes that are down or join.
 
-    The cluster forgets a name on which the nodes differ. `texts` are values as the operator gave them, such
-    as a percentage. Call it only if the cluster `can_share`. Returns notes on those names, and on the nodes
-    that have failed to take or save the values. Raises CtlError.
+    The cluster forgets a directive on which the nodes differ. `texts` are values as the operator gave them,
+    such as a percentage. Call it only if the cluster `can_share`. Returns notes on those directives, and on
+    the nodes that have failed to take or save the values. Raises CtlError.
     """
-    requests: list[tuple[str, ...]] = []
-    same: list[str] = []
     names = list(filter(is_shareable, directives))
     current = (await current_settings(fleet, snapshot, names)).values()
-    for name in names:
-        values = {texts[name]} if texts else {each.get(name, "") for each in current}
-        if len(values) == 1:
-            same += [name, *values]
-        else:
-            requests.append(("UNSHARE", "DIRECTIVE", name))
-    if same:
-        requests.insert(0, ("SHARE", "CONFIG", "SET", *same))
-    users = list(users)
-    reported = await reported_users(fleet, [view.address for view in snapshot.views]) if users else []
-    for name in users:
-        digests = {user_digest(each[name]) if name in each else None for each in reported}
-        if len(digests) != 1:
-            requests.append(("UNSHARE", "USER", name))
-        else:  # without rules, the node shares those that it has
-            requests.append(("SHARE", "ACL", "DELUSER" if None in digests else "SETUSER", name))
+    values = {name: {texts[name]} if texts else {each.get(name, "") for each in current} for name in names}
+    same = [arg for name in names if len(values[name]) == 1 for arg in (name, *values[name])]
+    differing = [name for name in names if len(values[name]) > 1]
+    requests: list[tuple[str, ...]] = [("SHARE", "CONFIG", "SET", *same)] if same else []
+    requests += [("UNSHARE", "DIRECTIVE", name) for name in differing]
     notes = {
-        f"The nodes differ in {request[1].lower()} {request[2]}, so the cluster no longer saves it. "
+        f"The nodes differ in directive {name}, so the cluster no longer saves it. "
         "Put it into the files of nodes that cannot write them."
-        for request in requests
-        if request[0] == "UNSHARE"
+        for name in differing
     }
     with as_ctl_errors():
         for request in requests:
             try:
                 await change(fleet, snapshot, *request)
             except ReplyError as error:
-                if not error.text.startswith(_IN_PART):
+                if not error.text.startswith(IN_PART):
                     raise refused(messenger(snapshot), "to share the change", error) from error
                 notes.add(f"{error.text.removeprefix('ERR ')}.")
     return sorted(notes)
+
+
+async def give_key(fleet: Fleet, members: Sequence[NodeView], newcomer: Address) -> None:
+    """Lets a node join whatever its passwords are. Other servers have no key, and refuse the command."""
+    keys = await call_each(fleet, [view.address for view in members], ("CLUSTER", "KEY"))
+    if key := next((each.reply for each in keys if isinstance(each.reply, bytes)), None):
+        await call_each(fleet, [newcomer], ("CLUSTER", "KEY", key))
+
+
+async def require_admitted(fleet: Fleet, nodes: Iterable[NodeView], servers: Collection[str]) -> None:
+    """Raises PlanError if a password makes one of `nodes` refuse one of `servers`, or be refused by it."""
+    if (other := next((each for each in sorted(servers) if each and not uses_key(each)), None)) is None:
+        return
+    views = {view.address: view for view in nodes if uses_key(server_name(view.info))}
+    for node, state in (await shared_states(fleet, list(views))).items():
+        if state is None or state.bus == "open":
+            continue
+        lacks_login = await readable_settings(fleet, node, "masterauth") == {"masterauth": ""}
+        if views[node].has_joined:
+            hint = f"If only trusted hosts reach the bus port, run `{ALLOW_MIXING}`, and give the password."
+        elif is_supported_shoal(other):
+            hint = UPGRADE_FIRST
+        else:
+            hint = f"If only trusted hosts reach the bus port, give it `{BUS_PROTECTION} no` and masterauth."
+        if state.bus != "off":
+            raise PlanError(
+                f"{node} has a password, and refuses {other}, which lacks the cluster's key", hint
+            )
+        if lacks_login:
+            raise PlanError(f"{node} has no masterauth, which it needs beside {other}", hint)

@@ -2,12 +2,14 @@
 
 A replication link outlives a change of password, so a wrong masterauth shows only at the next connection,
 perhaps months later. The nodes' masteruser and masterauth are therefore compared with their peers' ACL users.
+Two Shoal nodes of a cluster need no login, since they have its key.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from ctl.core.plan.engines import uses_key
 from ctl.health.plan.findings.finding import Finding, names
 from ctl.inspection import Account, Inspection
 from ctl.snapshot import Member
@@ -23,6 +25,11 @@ def refused_logins(inspection: Inspection) -> Iterator[Finding]:
     for primary in snapshot.primaries:
         shard = (primary, *snapshot.replicas_of(primary.node_id))
         for node, peer in ((node, peer) for node in shard for peer in shard if node is not peer):
+            if all(
+                uses_key(m.server) and m.view and m.view.info.get("cluster_enabled") == "1"
+                for m in (node, peer)
+            ):
+                continue
             config, accounts = inspection.facts_of(node).config or {}, inspection.facts_of(peer).accounts
             if "masterauth" in config and accounts and (refusal := _refusal(config, accounts)):
                 refused.setdefault(refusal, []).append((node, peer))

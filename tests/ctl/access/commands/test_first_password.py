@@ -44,7 +44,7 @@ def test_replicas_reconnect_after_a_password_is_set_changed_and_removed(
         said = ctl("set-config", "--stdin", "requirepass", "--yes", typed=f"{password}\n")
         assert "secret" not in said
         assert set(map(tuple, ctl.json("call", "CONFIG", "GET", "masterauth").values())) == {
-            ("masterauth", password)
+            ("masterauth", "" if server == "shoal" else password)
         }
         assert_replica_reconnects(port, password or None)
         assert not refused_logins(ctl)
@@ -61,7 +61,14 @@ def test_nodes_that_log_in_as_another_user_keep_their_password(
     assert not refused_logins(ctl, "--password", "first")
 
 
-@pytest.mark.parametrize("server", SERVERS)
+def test_shoal_nodes_replicate_whatever_their_masterauth(ctl: Any, free_run: Callable[[int], int]) -> None:
+    port = pair(ctl, free_run)
+    ctl("set-config", "requirepass", "first", "masterauth", "wrong", "--yes")
+    assert_replica_reconnects(port, "first")
+    assert not refused_logins(ctl)
+
+
+@pytest.mark.parametrize("server", SERVERS[1:])
 def test_check_finds_a_login_that_would_be_refused(
     ctl: Any, free_run: Callable[[int], int], server: str
 ) -> None:
@@ -91,7 +98,7 @@ def test_check_finds_a_login_that_would_be_refused(
 def test_check_finds_a_login_that_the_nodes_do_not_expect(
     ctl: Any, free_run: Callable[[int], int], settings: tuple[str, ...], reason: str
 ) -> None:
-    port = pair(ctl, free_run)
+    port = pair(ctl, free_run, SERVERS[1])
     ctl("call", "CONFIG", "SET", *settings)
     [finding] = refused_logins(ctl)
     assert finding["text"].endswith(reason)
@@ -100,7 +107,7 @@ def test_check_finds_a_login_that_the_nodes_do_not_expect(
 
 
 def test_a_password_is_refused_while_masteruser_differs(ctl: Any, free_run: Callable[[int], int]) -> None:
-    ctl("call", "--node", str(pair(ctl, free_run)), "CONFIG", "SET", "masteruser", "replication")
+    ctl("call", "--node", str(pair(ctl, free_run, SERVERS[1])), "CONFIG", "SET", "masteruser", "replication")
     assert "masteruser differs" in ctl("set-config", "requirepass", "first", "--yes", status=1)
 
 
@@ -132,7 +139,7 @@ def test_a_change_that_dies_between_two_passwords_can_be_ended(
     ctl: Any, free_run: Callable[[int], int], old: str, new: str, changed: int, line: str
 ) -> None:
     port, set_password, done = pair(ctl, free_run), configuration.set_password, []
-    ctl("set-config", "requirepass", old, "--yes")
+    ctl("set-config", "requirepass", old, "masterauth", old, "--yes")
 
     async def set_and_die(*arguments: Any) -> None:
         await set_password(*arguments)
@@ -148,7 +155,7 @@ def test_a_change_that_dies_between_two_passwords_can_be_ended(
     wanted = new if line == "resume" else old
     for each in (port, port + 1):
         with Redis(port=each, password=wanted, decode_responses=True) as client:
-            assert [*client.config_get("requirepass", "masterauth").values()] == [wanted, wanted]
+            assert [*client.config_get("requirepass", "masterauth").values()] == [wanted, old and wanted]
     assert "nothing is unfinished" in ctl("resume")
 
 

@@ -110,7 +110,9 @@ def test_rotation_follows_all_nodes_to_new_addresses(ctl: Any, free_run: Callabl
 
 def is_asked_at(client: Redis, port: int) -> bool:
     """The other node connects too, to share the cluster's key."""
-    asking = (each for each in client.client_list("normal") if each["cmd"] not in ("NULL", "_settings"))
+    asking = (
+        each for each in client.client_list("normal") if each["cmd"] not in ("NULL", "_member", "_entries")
+    )
     return any(each["laddr"].endswith(f":{port}") for each in asking)
 
 
@@ -240,9 +242,6 @@ def test_usage_errors_are_immediate_and_print_no_password(
     assert "cannot read nowhere" in ctl("rotate-password", "--new-password-file", "nowhere", status=2)
     ctl("call", "ACL", "SETUSER", "open", "on", "nopass")
     assert "open needs no password" in ctl("rotate-password", "open", status=1, **given)
-    with Redis(port=ports[0], password=OLD) as client:
-        client.execute_command("ACL", "SETUSER", "here", "on", ">x")
-    assert f"127.0.0.1:{ports[1]} has no user here" in ctl("rotate-password", "here", status=1, **given)
     shown = ctl("rotate-password", "--dry-run", **given) + ctl(
         "rotate-password", "--dry-run", "--json", **given
     )
@@ -258,7 +257,11 @@ def test_start_names_the_rotation_that_a_node_has_missed(
     ctl: Any, watched: Any, free_run: Callable[[int], int], has_sentinels: bool
 ) -> None:
     port, verb = free_run(3), watched if has_sentinels else ctl
-    shape = ("--sentinels=1", f"--sentinel-port={port + 2}") if has_sentinels else ("--nodes=2",)
+    shape = (
+        ("--sentinels=1", f"--sentinel-port={port + 2}")
+        if has_sentinels
+        else ("--nodes=2", f"--server={program('redis-8/redis-server')}")
+    )
     secret = (f"--node-option={name}=old" for name in ("requirepass", "masterauth"))
     verb("create", f"--base-port={port}", "--replicas=1", *shape, *secret)
     verb("stop", str(port + 1))
@@ -266,8 +269,7 @@ def test_start_names_the_rotation_that_a_node_has_missed(
         changing.wait_for(f"waiting: 127.0.0.1:{port + 1} does not answer")
         changing.send_signal(signal.SIGINT)
         changing.finish(status=130)
-    if has_sentinels:  # in a cluster, the node fetches the new password
-        assert "has missed an unfinished password rotation" in verb("start", status=1)
-        verb("resume")
+    assert "has missed an unfinished password rotation" in verb("start", status=1)
+    verb("resume")
     verb("start")
     assert takes(port + 1, NEW)

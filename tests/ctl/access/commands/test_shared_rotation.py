@@ -1,13 +1,19 @@
-"""`rotate-password` in a cluster that shares its users, on nodes that cannot write a file."""
+"""`rotate-password` in a cluster that shares its users: nodes that are down, spare or read-only."""
 
 from __future__ import annotations
 
 import subprocess
+from pathlib import Path
 from typing import Any
 
+import pytest
 from redis import Redis
 
+from applications import takes
+from shoal.testing import Cluster
 from small_clusters import Create, kill_command, send
+from verbs import begun
+from waiting import wait_until
 
 
 def test_both_passwords_outlast_a_restart_during_the_wait(ctl: Any, create: Create) -> None:
@@ -36,9 +42,34 @@ def test_a_rotation_ends_although_a_node_cannot_save_the_shared_users(ctl: Any, 
     )
 
 
-def test_a_rotation_says_that_a_user_who_differs_is_not_shared(ctl: Any, create: Create) -> None:
-    port = create(2, 1)
-    ctl("call", "ACL", "SETUSER", "app", "on", ">old")
-    send(port + 1, "ACL SETUSER app +get")
-    output = ctl("rotate-password", "app", "--quiet-for=0", "--yes", SHOAL_NEW_PASSWORD="new")
-    assert "differ in user app, so the cluster no longer saves it" in output
+@pytest.mark.parametrize("others_run", [True, False])
+def test_a_node_that_was_stopped_works_after_a_rotation(ctl: Any, create: Create, others_run: bool) -> None:
+    port = create(2, 1, "--password=old-secret", "--node-option=masterauth=old-secret")
+    ctl("stop", str(port + 1))
+    said = ctl("rotate-password", "--quiet-for=0", "--yes", SHOAL_NEW_PASSWORD="new")
+    assert f"127.0.0.1:{port + 1} does not answer, and will get the change later" in " ".join(said.split())
+    if not others_run:
+        ctl("stop")
+    ctl("start")
+    assert [takes(port + 1, each) for each in ("old-secret", "new")] == [False, True]
+    ctl("add-node", "--replica", "--yes")
+    ctl("stop")
+    assert not [conf for conf in ctl.directory.glob("*/node.conf") if "old-secret" in conf.read_text()]
+
+
+def test_a_spare_of_the_autopilot_gets_the_new_password(ctl: Any, tmp_path: Path) -> None:
+    with Cluster(shards=1, replicas=0, config={"requirepass": "old"}) as cluster:
+        member, spare = cluster.nodes[0], cluster.start_node()
+        (spec := tmp_path / "spec.toml").write_text(f'nodes = ["{member.address}", "{spare.address}"]\n')
+        with begun(ctl, "autopilot", str(spec), "--yes", SHOAL_PASSWORD="old") as autopilot:
+            with Redis(port=member.port, password="old") as client:
+                wait_until(lambda: spare.address in str(client.client_list()), "it names its spare")
+            where = f"--addr={member.address}", "--quiet-for=0", "--yes"
+            with begun(
+                ctl, "rotate-password", *where, SHOAL_PASSWORD="old", SHOAL_NEW_PASSWORD="new"
+            ) as rotation:
+                rotation.wait_for("the old password: ")
+                autopilot.terminate()
+                autopilot.finish(status=None)
+                rotation.finish()
+        assert [takes(spare.port, each) for each in ("old", "new")] == [False, True]

@@ -15,6 +15,7 @@ import trio
 
 from ctl.access.execute.passwords import PasswordRotator
 from ctl.access.plan.passwords import AddPassword, DropPasswords
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.errors import RevertedError
 from ctl.snapshot import Address
 from node.resp.client import LinkError
@@ -71,8 +72,9 @@ class FakeNode:
 def dropping(node: FakeNode, clusters: Any) -> PasswordRotator:
     """The last step of a rotation on `node`, with a quiet period of 3 s."""
     snapshot = clusters.build(clusters.node("a", slots="0-16383"))
+    down = AsyncMock(side_effect=LinkError("a", "down"))
     fleet = SimpleNamespace(
-        pipeline=node.pipeline, connect=AsyncMock(side_effect=LinkError("a", "down")), disconnect=AsyncMock()
+        pipeline=node.pipeline, connect=down, call=down, disconnect=AsyncMock(), credentials=Credentials()
     )
     deployment = SimpleNamespace(
         fleet_of=lambda _: fleet,
@@ -81,7 +83,7 @@ def dropping(node: FakeNode, clusters: Any) -> PasswordRotator:
         program="ctl cluster",
     )
     context = Mock(deployment=deployment, secrets=(), look=AsyncMock(return_value=snapshot), hold=AsyncMock())
-    context.save = node.save
+    context.save, context.fleet, context.spares = node.save, fleet, set()
     return PasswordRotator(context, DropPasswords("app", "new", {"a": ["old"]}, "", 3.0, None, since_s=0.0))
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -202,7 +203,10 @@ def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     replies = made.json("call", "CONFIG", "GET", "hash-max-listpack-entries")
     assert {reply[1] for reply in replies.values()} == {"77"}
     for node in made.cluster.nodes:
-        assert "hash-max-listpack-entries 77" in (made.cluster.node_directory(node) / "node.conf").read_text()
+        file = "nodes.conf.settings" if node.ran.startswith("shoal") else "node.conf"
+        assert re.search(
+            r'entries 77|entries": \[[^]]*"77"', (made.cluster.node_directory(node) / file).read_text()
+        )
     assert "has no directive no-such" in made("set-config", "--yes", "no-such", "1", status=1)
     refused = made("set-config", "--yes", "hash-max-listpack-entries", "78", "maxmemory", "x", status=1)
     assert "refused CONFIG SET" in refused

@@ -200,8 +200,10 @@ def test_fix_forgets_no_node_that_only_ctl_cannot_reach(ctl: Any, create: Create
 
 
 @pytest.mark.parametrize("option", ["--force", "--takeover"])
-def test_an_empty_replica_does_not_replace_a_node_with_data(ctl: Any, create: Create, option: str) -> None:
-    port = create(1, 0)
+def test_an_empty_replica_does_not_replace_a_node_with_data(
+    ctl: Any, create: Create, option: str, redis_server_path: str
+) -> None:
+    port = create(1, 0, "--server", redis_server_path)
     ctl("add-node", "--yes")
     send(
         port + 1,
@@ -212,8 +214,10 @@ def test_an_empty_replica_does_not_replace_a_node_with_data(ctl: Any, create: Cr
     assert send(port, "GET a") == "kept"
 
 
-def test_the_replica_of_an_emptied_primary_is_not_removed(ctl: Any, create: Create) -> None:
-    port = create(2, 1, "--node-option=save=")
+def test_the_replica_of_an_emptied_primary_is_not_removed(
+    ctl: Any, create: Create, redis_server_path: str
+) -> None:
+    port = create(2, 1, "--node-option=save=", "--server", redis_server_path)
     send(port, "SET a kept", "WAIT 1 0")
     send(port + 1, "CONFIG SET masteruser nobody masterauth x cluster-replica-no-failover yes")
     ctl("stop", str(port))

@@ -51,7 +51,7 @@ def test_a_spare_lacks_no_later_user_without_a_note(ctl: Any, create: Create, tm
     ctl("add-node", f"127.0.0.1:{port + 1}", f"--addr=127.0.0.1:{port}", "--out", plan)
     send(port, "ACL SETUSER bob on", "CONFIG SET maxmemory 1gb")
     notes = " ".join(ctl.json("apply", plan, f"--addr=127.0.0.1:{port}", "--yes")["notes"])
-    assert "bob" in notes
+    assert send(port + 1, "ACL USERS") == ["bob", "default"]
     assert "maxmemory" in notes
 
 
@@ -100,8 +100,10 @@ def test_a_resumed_rotation_saves_what_the_interrupted_one_has_set(
     assert hash_of("old") not in (ctl.directory / str(port) / "node.conf").read_text()
 
 
-def test_a_drill_names_the_settings_that_it_cannot_save(ctl: Any, create: Create) -> None:
-    send(create(1, 0), "ACL SETUSER default -config|rewrite")
+def test_a_drill_names_the_settings_that_it_cannot_save(
+    ctl: Any, create: Create, redis_server_path: str
+) -> None:
+    send(create(1, 0, "--server", redis_server_path), "ACL SETUSER default -config|rewrite")
     briefly = "--warm-up 0 --keys 1 --client-timeout-ms 30000 --yes"
     assert "Unsaved users" in replace(ctl, group="drill")("restart-rolling", *briefly.split(), status=None)
 

@@ -265,8 +265,10 @@ def test_a_new_replica_of_sentinels_logs_in_as_the_others_do(
         assert spare.config_get(*login) == login
 
 
-def test_a_resumed_rotation_reaches_a_node_that_has_missed_the_new_password(ctl: Any, create: Create) -> None:
-    port = create(2, 1, "--node-option=requirepass=old")
+def test_a_resumed_rotation_reaches_a_node_that_has_missed_the_new_password(
+    ctl: Any, create: Create, redis_server_path: str
+) -> None:
+    port = create(2, 1, "--node-option=requirepass=old", "--server", redis_server_path)
     ctl("stop", str(port + 1))
     ctl("rotate-password", "--quiet-for=0", "--wait=0", "--yes", status=1, SHOAL_NEW_PASSWORD="new")
     local.launch(ctl.cluster, ctl.cluster.nodes[1:])
@@ -567,8 +569,8 @@ def test_a_spare_that_another_cluster_has_taken_is_left_alone(
         assert spare.call("ACL", "LIST") == primary.call("ACL", "LIST")
 
 
-def test_imported_users_undo_no_edit(ctl: Any, create: Create) -> None:
-    conf = ctl.directory / str(create(1, 0)) / "node.conf"
+def test_imported_users_undo_no_edit(ctl: Any, create: Create, redis_server_path: str) -> None:
+    conf = ctl.directory / str(create(1, 0, "--server", redis_server_path)) / "node.conf"
     conf.write_text(f"{conf.read_text()}timeout 77\n")
     with Node() as source:
         source.call("ACL", "SETUSER", "app", "on")

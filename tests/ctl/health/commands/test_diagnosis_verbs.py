@@ -83,6 +83,10 @@ def test_explain_takes_exactly_one_subject(made: Any) -> None:
     assert made.json("explain", str(ports(made)[0]))["kind"] == "node"
 
 
+def shares_users(node: Redis) -> bool:
+    return "shoal_version" in node.info("server")
+
+
 def test_user_text_is_escaped_for_the_terminal(made: Any, nodes: list[Redis]) -> None:
     hostile = "\x1b]0;x\x07{tag}\u202e\u009b2K\n"
     node = ["--node", str(ports(made)[0])]
@@ -102,7 +106,8 @@ def test_user_text_is_escaped_for_the_terminal(made: Any, nodes: list[Redis]) ->
                 output = made(args[0], *as_json, *args[1:], status=None)
                 assert output
                 assert not [char for char in "\x1b\x07\u202e\u009b" if char in output], args
-        assert r"ctl cluster call ACL SETUSER $'$(id)\x1b[2J' reset" in made("check", status=1)
+        if not shares_users(nodes[0]):
+            assert r"ctl cluster call ACL SETUSER $'$(id)\x1b[2J' reset" in made("check", status=1)
     finally:
         nodes[0].acl_deluser("$(id)\x1b[2J")
         nodes[0].config_set("proc-title-template", "{title} {listen-addr} {server-mode}")
@@ -129,8 +134,9 @@ def test_functions_and_users_that_differ(
     made: Any, nodes: list[Redis], command: tuple[str, ...], code: str, undo: tuple[str, ...]
 ) -> None:
     nodes[1].execute_command(*command)
-    found = codes(made, status=1)
-    assert "drift is missing on" in found[code]
+    is_shared = code == "acl-drift" and shares_users(nodes[1])
+    found = codes(made, status=None if is_shared else 1)
+    assert code not in found if is_shared else "drift is missing on" in found[code]
     assert "secret" not in json.dumps(found)
     nodes[1].execute_command(*undo)
     wait_until(lambda: code not in codes_now(made))

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from ctl.local.execute.bus_protection import fit_bus_protection
+from ctl.local.execute.prefork import OWN_SERVER
 from small_clusters import Create, send
 
 DIRECTIVE = "cluster-bus-port-protected-mode"
@@ -16,11 +17,11 @@ DIRECTIVE = "cluster-bus-port-protected-mode"
 
 @pytest.fixture
 def strict(tmp_path: Path) -> str:
-    """Stands in for such a Redis, which cannot be installed: a node for which `yes` is the default."""
+    """Stands in for such a Redis, which cannot be installed: a node that has its name."""
     script = tmp_path / "strict-server"
     script.write_text(
         "#!/bin/sh\n"
-        f'if [ -f "$1" ] && ! grep -q "^{DIRECTIVE} " "$1"; then set -- "$@" --{DIRECTIVE} yes; fi\n'
+        'if [ "$1" = --version ]; then exec echo "Redis server v=8.10.0"; fi\n'
         f'exec {sys.executable} -m node "$@"\n'
     )
     script.chmod(0o755)
@@ -35,6 +36,18 @@ def test_it_starts_and_its_files_fit_a_server_without_the_directive(
     ctl("upgrade", f"--server={redis_server_path}", "--allow-outage", "--yes")
     assert send(port, f"CONFIG GET {DIRECTIVE}") == []
     assert send(port, "GET a") == "kept"
+
+
+def test_shoal_keeps_only_a_waiver_that_the_operator_wrote(tmp_path: Path, strict: str) -> None:
+    plain, conf = "# Written by ctl cluster create.\ncluster-enabled yes\n", tmp_path / "node.conf"
+    for shoal in (OWN_SERVER, (sys.executable, "-m", "node")):
+        for text in (plain, f"{plain}{DIRECTIVE} no\n"):
+            conf.write_text(text)
+            fit_bus_protection([conf], [strict])
+            assert f"{DIRECTIVE} no" in conf.read_text()
+            for _ in range(2):
+                fit_bus_protection([conf], shoal)
+                assert conf.read_text() == text
 
 
 @pytest.mark.parametrize(

@@ -98,8 +98,8 @@ def test_a_restart_changes_no_included_setting(ctl: Any, create: Create, tmp_pat
     (common := tmp_path / "common.conf").write_text(f"save 900 1\nsave 800 2\n{others}")
     server = server if server == "shoal" else program(server)
     port = create(1, 0, f"--server={server}", f"--node-option=include={common}")
-    send(port, "CONFIG SET maxmemory 0 replica-priority 100")
-    ctl("set-config", "timeout", "0", f"--addr=127.0.0.1:{port}", "--yes")
+    for values in ("maxmemory 0 replica-priority 100", "timeout 0"):
+        ctl("set-config", *values.split(), "--yes")
     for _ in range(2):
         assert after_restart("maxmemory", "timeout", "replica-priority") == ["0", "0", "100"]
         assert send(port, "CONFIG GET save")[1] == "900 1 800 2"

@@ -33,7 +33,7 @@ async def test_a_new_node_copies_directives_but_has_its_own_port_and_paths(clust
     assert [node.port for node in grown.nodes] == [first, port]
     assert local.load(cluster.directory) == grown
     text = (cluster.directory / str(port) / "node.conf").read_text()
-    for line in (f"port {port}", "maxmemory 9mb", "requirepass pw", "masterauth pw", "save 60 1", "save 9 9"):
+    for line in (f"port {port}", "maxmemory 9mb", "requirepass pw", "save 60 1", "save 9 9"):
         assert line in text.splitlines()
     assert str(first) not in text
     smaller = await local_growth.end_node(grown, port, remove=True)

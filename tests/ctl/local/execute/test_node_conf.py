@@ -45,12 +45,12 @@ def test_invalid_directives_are_rejected(options: list[str], arguments: list[str
     assert said in f"{caught.value.text} {caught.value.hint}"
 
 
-def test_the_file_quotes_paths_and_gives_replicas_the_password() -> None:
+def test_the_file_quotes_paths_and_has_no_masterauth() -> None:
     text = render("127.0.0.1", 7000, Path('/tmp/a "b"/7000'), [("requirepass", "secret")])
     lines = text.splitlines()
     assert r'dir "/tmp/a \"b\"/7000"' in lines
-    assert "masterauth secret" in lines
     assert "requirepass secret" in lines
+    assert "masterauth secret" not in lines
 
 
 def test_a_directive_given_replaces_the_one_of_create() -> None:

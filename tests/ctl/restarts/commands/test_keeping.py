@@ -66,7 +66,7 @@ def test_stop_saves_users_and_settings_and_keeps_manual_edits(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
     port = free_run(2)
-    ctl("create", *SHARD, "--base-port", str(port))
+    ctl("create", *SHARD, "--base-port", str(port), "--server", program("redis-server"))
     node(port).execute_command(*ALICE)
     node(port).config_set("maxmemory", "100mb")
     node(port).config_set("timeout", "5")
@@ -106,7 +106,8 @@ def test_what_a_node_has_saved_does_not_undo_later_changes(
     ctl("start")
     assert node(port).acl_getuser("alice") is None
     assert node(port).acl_getuser("bob")["passwords"] == []
-    assert node(port).config_get("timeout")["timeout"] == "600"
+    saved = "500" if saved_by == "CONFIG REWRITE" else "0"
+    assert node(port).config_get("timeout")["timeout"] == (saved if server == "shoal" else "600")
 
 
 def test_what_another_node_has_saved_in_a_shared_acl_file_is_no_edit(
@@ -114,7 +115,16 @@ def test_what_another_node_has_saved_in_a_shared_acl_file_is_no_edit(
 ) -> None:
     port = free_run(2)
     (users := ctl.directory.with_name("users.acl")).touch()
-    ctl("create", *SHARD, "--base-port", str(port), "--node-option", f"aclfile={users}")
+    ctl(
+        "create",
+        *SHARD,
+        "--base-port",
+        str(port),
+        "--node-option",
+        f"aclfile={users}",
+        "--server",
+        program("redis-server"),
+    )
     ctl("call", *ALICE, "--yes")
     ctl("stop", str(port + 1))
     node(port).acl_deluser("alice")
@@ -128,7 +138,18 @@ def test_only_the_edited_lines_of_a_file_win(
     port = free_run(1)
     options = [f"--node-option=user={name} on nopass" for name in ("alice", "bob", "carl")]
     options += ["--node-option=timeout=500", "--node-option=maxclients=500"]
-    ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(port), *options)
+    ctl(
+        "create",
+        "--nodes",
+        "1",
+        "--replicas",
+        "0",
+        "--base-port",
+        str(port),
+        *options,
+        "--server",
+        program("redis-server"),
+    )
     conf = ctl.directory / str(port) / "node.conf"
     text = conf.read_text().replace("user bob on nopass\n", "").replace("carl on", "carl off")
     conf.write_text(text.replace("maxclients 500", "maxclients 700") + "maxmemory 1gb\n")
@@ -152,7 +173,7 @@ def test_an_acl_file_is_saved_and_copied(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
     port = free_run(3)
-    ctl("create", *SHARD, "--base-port", str(port))
+    ctl("create", *SHARD, "--base-port", str(port), "--server", program("redis-server"))
     ctl("stop")
     for each in (port, port + 1):
         home = ctl.directory / str(each)
@@ -178,7 +199,17 @@ def test_a_new_node_gets_shared_state_and_differences_are_reported(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any, started: str
 ) -> None:
     port = free_run(3)
-    ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port))
+    ctl(
+        "create",
+        "--nodes",
+        "2",
+        "--replicas",
+        "0",
+        "--base-port",
+        str(port),
+        "--server",
+        program("redis-server"),
+    )
     for each in (port, port + 1):
         node(each).execute_command(*ALICE)
         node(each).function_load("#!lua name=both\nredis.register_function('f', function() return 1 end)")
@@ -576,7 +607,8 @@ def test_the_default_user_stays_without_keys(ctl: Any, create: Create) -> None:
     assert "NOPERM" in ctl("call", "GET", "a", status=None)
 
 
-def test_edits_of_an_included_file_take_effect(ctl: Any, create: Create, tmp_path: Path) -> None:
+@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+def test_edits_of_an_included_file_take_effect(ctl: Any, create: Create, tmp_path: Path, server: str) -> None:
     def settings() -> list[str]:
         return [
             ctl("call", "CONFIG", "GET", name).split()[-1].strip('"')
@@ -585,17 +617,24 @@ def test_edits_of_an_included_file_take_effect(ctl: Any, create: Create, tmp_pat
 
     shared = tmp_path / "shared.conf"
     shared.write_text("timeout 500\ntcp-keepalive 50\nhz 20\nmaxclients 100\nuser old on nopass\n")
-    create(1, 0, f"--node-option=include={tmp_path}/*.conf", "--node-option=maxclients=200")
+    create(
+        1,
+        0,
+        f"--node-option=include={tmp_path}/*.conf",
+        "--node-option=maxclients=200",
+        "--server",
+        server if server == "shoal" else program(server),
+    )
     ctl("call", "CONFIG", "SET", "hz", "30")
     shared.write_text("timeout 600\nhz 20\nmaxclients 101\n")
-    assert "that file wins for: timeout" in " ".join(ctl("stop").split())
+    assert ("that file wins for: timeout" in " ".join(ctl("stop").split())) == (server != "shoal")
     ctl("start")
     assert settings() == ["600", "300", "30", "200"]
     assert "old" not in ctl("call", "ACL", "USERS")
     shared.write_text("# für alle\ntimeout 700\nhz 20\n", "latin-1")
     ctl("set-config", "timeout", "800", "--yes")
     ctl("stop")
-    shared.write_text("timeout 700\r\nhz 40\r\n", "utf-8-sig")
+    shared.write_text("timeout 700\r\nhz 40\r\n", "utf-8-sig" if server == "shoal" else "utf-8")
     ctl("start")
     assert settings() == ["800", "300", "40", "200"]
 
@@ -604,7 +643,10 @@ def test_stop_names_a_deleted_user_that_an_included_file_has(
     ctl: Any, create: Create, tmp_path: Path
 ) -> None:
     (shared := tmp_path / "shared.conf").write_text("user kept on nopass\nuser old on nopass\n")
-    send(create(1, 0, f"--node-option=include={shared}"), "ACL DELUSER old")
+    send(
+        create(1, 0, f"--node-option=include={shared}", "--server", program("redis-server")),
+        "ACL DELUSER old",
+    )
     assert "Remove: user old." in " ".join(ctl("stop").split())
 
 

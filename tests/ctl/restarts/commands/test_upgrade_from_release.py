@@ -30,6 +30,7 @@ pytestmark = pytest.mark.slow
 PACE_S = 0.02  # between the writes of one client
 
 COMMIT = "7ad9cb01"
+LOGIN: dict[str, Any] = {"password": "secret", "socket_timeout": TIMEOUT_S}
 
 
 class Installation:
@@ -87,13 +88,17 @@ def writing(clients: dict[str, Any]) -> Iterator[dict[str, list[int]]]:
 
 def assert_kept(proxy_port: int, acknowledged: dict[str, list[int]]) -> None:
     for name, numbers in acknowledged.items():
-        with Redis(port=proxy_port, socket_timeout=TIMEOUT_S, db=int(name == "unsharded")) as client:
+        with Redis(port=proxy_port, db=int(name == "unsharded"), **LOGIN) as client:
             reads = client.pipeline(transaction=False)
             for number in numbers:
                 reads.hget(f"{name}:{number}", "n")
             assert reads.execute() == [b"%d" % number for number in numbers], name
-    with Redis(port=proxy_port, socket_timeout=TIMEOUT_S, protocol=2) as client:
+    with Redis(port=proxy_port, protocol=2, **LOGIN) as client:
         assert client.ft("numbers").search("*").total == client.dbsize()
+
+
+def buses(ctl: Any) -> list[str]:
+    return [reply[reply.index("bus") + 1] for reply in ctl.json("call", "CLUSTER", "SHARED").values()]
 
 
 @pytest.mark.parametrize("mode", ["ordinary", "durable"])
@@ -104,11 +109,13 @@ def test_every_acknowledged_write_is_kept(
     installation, home = Installation(tmp_path / "old", built_release(COMMIT)), ctl.directory
     proxy_port = free_run(8)
     options = f"--yes --base-port {proxy_port + 1} --proxy-port {proxy_port} --timeout 120".split()
-    installation.ctl(home, "create", *options, *(["--durable"] if mode != "ordinary" else []))
+    installation.ctl(
+        home, "create", "--password=secret", *options, *(["--durable"] if mode != "ordinary" else [])
+    )
     clients = {
-        "direct": RedisCluster("127.0.0.1", proxy_port + 1, socket_timeout=TIMEOUT_S),
-        "proxied": Redis(port=proxy_port, socket_timeout=TIMEOUT_S),
-        "unsharded": Redis(port=proxy_port, socket_timeout=TIMEOUT_S, db=1),
+        "direct": RedisCluster("127.0.0.1", proxy_port + 1, **LOGIN),
+        "proxied": Redis(port=proxy_port, **LOGIN),
+        "unsharded": Redis(port=proxy_port, db=1, **LOGIN),
     }
     clients["proxied"].execute_command("FT.CREATE", "numbers", "SCHEMA", "n", "NUMERIC")
     with writing(clients) as acknowledged:
@@ -117,13 +124,16 @@ def test_every_acknowledged_write_is_kept(
         else:
             installation.install(ROOT)
         assert "6 nodes run another version" in " ".join(ctl("start").split()), "as in make up"
+        assert "Upgrade the other nodes first" in ctl("add-node", "--yes", status=1)
         plan = ctl("upgrade", "--dry-run")
         assert f"Changelog {SHOAL_VERSION}: " in plan
         upgraded = installation.ctl(home, "upgrade", "--yes")["upgraded"]
         assert "no-record" not in ctl("check", "--json", status=None)
     assert [node["after"] for node in upgraded] == [f"shoal {SHOAL_VERSION}"] * 6
     assert_kept(proxy_port, acknowledged)
+    wait_until(lambda: buses(ctl) == ["protected"] * 6, "the bus is protected")
     ctl("verify")
     ctl("stop")
     ctl("start")
+    assert buses(ctl) == ["protected"] * 6
     assert_kept(proxy_port, acknowledged)

@@ -56,7 +56,7 @@ def test_a_setting_that_one_node_cannot_save_stays_in_effect_until_resume(ctl: A
         assert {send(each, "CONFIG GET timeout")[1] for each in (port, port + 1)} == {str(value)}
         assert f"timeout {value}" in other.read_text()
         ctl("resume", *where)
-        assert f"timeout {value}" in broken.read_text()
+        assert f'"{value}"' in broken.with_name("nodes.conf.settings").read_text()
 
 
 def test_more_memory_that_cannot_be_saved_is_kept_without_a_rewrite(ctl: Any, create: Create) -> None:

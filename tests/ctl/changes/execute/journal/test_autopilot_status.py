@@ -169,8 +169,10 @@ async def test_a_pause_is_not_among_the_users(fleet: Fleet, snapshot: ClusterSna
 
 async def test_an_unsaved_pause_is_reported(cluster: Cluster, snapshot: ClusterSnapshot) -> None:
     async with Fleet(limited(cluster, "+@all", "-config")) as fleet:
-        [note] = await pause(fleet, snapshot)
-    assert note.startswith("The pause is lost if the autopilot and all nodes restart")
+        notes = await pause(fleet, snapshot)
+    is_shared = snapshot.members[0].server.startswith("shoal")
+    lost = "The pause is lost if the autopilot and all nodes restart"
+    assert [note.partition(":")[0] for note in notes] == ([] if is_shared else [lost])
 
 
 async def test_a_restricted_user_can_neither_pause_nor_act(

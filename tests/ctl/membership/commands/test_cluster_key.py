@@ -1,0 +1,123 @@
+"""Who joins a cluster that has a password, and what ctl says to those that cannot."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+from redis import Redis, RedisError
+
+from ctl.core.plan.engines import ALLOW_MIXING, BUS_PROTECTION
+from ctl.local.execute.prefork import OWN_SERVER
+from programs import program
+from small_clusters import Create
+from waiting import wait_until
+
+PASSWORD = "secret"
+REDIS = "redis-8/redis-server"
+Start = Callable[..., int]
+
+
+def send(port: int, line: str) -> Any:
+    with Redis(port=port, password=PASSWORD, decode_responses=True, protocol=2) as client:
+        return client.execute_command(*line.split())
+
+
+def bus_of(port: int) -> str:
+    reply = send(port, "CLUSTER SHARED")
+    return str(reply[reply.index("bus") + 1])
+
+
+def bus_findings(ctl: Any) -> list[dict[str, Any]]:
+    return [each for each in ctl.json("doctor", status=None)["findings"] if each["code"] == "unprotected-bus"]
+
+
+@pytest.fixture
+def start(tmp_path: Path, free_run: Callable[[int], int]) -> Iterator[Start]:
+    """Starts a node with the password and without a configuration file, and returns its port."""
+
+    def one(*options: str, server: tuple[str, ...] = OWN_SERVER) -> int:
+        port = free_run(1)
+        (home := tmp_path / str(port)).mkdir()
+        own = f"--port {port} --cluster-enabled yes --dir {home} --requirepass {PASSWORD}".split()
+        process = stack.enter_context(subprocess.Popen([*server, *own, *options], stdout=subprocess.DEVNULL))
+        stack.callback(process.kill)
+        wait_until(lambda: send(port, "PING"), "the node answers", not_yet=RedisError)
+        return port
+
+    with ExitStack() as stack:
+        yield one
+
+
+def test_a_node_gets_the_key_and_keeps_users_and_settings_without_a_file(
+    ctl: Any, create: Create, start: Start
+) -> None:
+    port = create(3, 2, "--password", PASSWORD, "--durable", "--node-option=user=app on >own ~* +get")
+    ctl("set-config", "timeout", "500", "--yes")
+    wait_until(lambda: send(port, "CLUSTER KEY"), "the cluster has a key")
+    new, key = start(), send(port, "CLUSTER KEY")
+    said = " ".join(ctl("add-node", f"127.0.0.1:{new}", "--replica", "--yes").split())
+    assert not [each for each in (key, "restarts", "timeout is 0", "ACL users") if each in said]
+    assert send(new, "INFO commandstats")["cmdstat_cluster|key"]["calls"] == 1
+    assert send(new, "ACL USERS") == ["app", "default"]
+    shared = {entry[3] for entry in send(new, "CLUSTER SHARED")[5]}
+    assert shared >= {"app", "timeout", "min-replicas-to-acknowledge"}
+
+
+def test_shoal_nodes_need_no_masterauth(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--password", PASSWORD)
+    ctl("add-node", "--replica", "--yes")
+    assert not [conf for conf in ctl.directory.glob("*/node.conf") if "masterauth" in conf.read_text()]
+    wait_until(lambda: {bus_of(port + each) for each in range(3)} == {"protected"}, "the bus is protected")
+    assert not bus_findings(ctl)
+
+
+@pytest.mark.needs(REDIS)
+def test_redis_joins_only_after_the_command_that_ctl_names(ctl: Any, create: Create, start: Start) -> None:
+    port = create(1, 0, "--password", PASSWORD)
+    new = start("--masterauth", PASSWORD, "--repl-diskless-sync-delay", "0", server=(program(REDIS),))
+    add = ("add-node", f"127.0.0.1:{new}", "--replica", "--yes")
+    assert ALLOW_MIXING in " ".join(ctl(*add, status=1).split())
+    ctl("set-config", BUS_PROTECTION, "no", "--yes")
+    assert "has no masterauth" in ctl(*add, status=1)
+    [finding] = bus_findings(ctl)
+    assert (finding["severity"], finding["action"]) == (
+        "warning",
+        f"ctl cluster set-config {BUS_PROTECTION} yes",
+    )
+    ctl(*ALLOW_MIXING.split()[2:], "--yes", typed=PASSWORD)
+    ctl(*add)
+    assert send(new, "DBSIZE") == send(port, "DBSIZE") == 1
+    assert [each["severity"] for each in bus_findings(ctl)] == ["info"]
+
+
+@pytest.mark.needs(REDIS)
+def test_a_node_for_a_cluster_of_redis_needs_the_directive(ctl: Any, create: Create, start: Start) -> None:
+    create(1, 0, "--password", PASSWORD, "--server", program(REDIS))
+    strict, redis = f"127.0.0.1:{start()}", f"127.0.0.1:{start(server=(program(REDIS),))}"
+    for line in (("add-node", strict), ("create", strict, redis, "--replicas=0", "--password", PASSWORD)):
+        assert f"`{BUS_PROTECTION} no`" in " ".join(ctl(*line, "--yes", status=1).split())
+    new = start(f"--{BUS_PROTECTION}", "no", "--masterauth", PASSWORD)
+    ctl("add-node", f"127.0.0.1:{new}", "--replica", "--yes")
+    assert send(new, "DBSIZE") == 1
+
+
+@pytest.mark.needs(REDIS)
+def test_a_cluster_moves_to_redis_by_choice_and_returns_protected(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--password", PASSWORD)
+    ctl("call", "ACL", "SETUSER", "app")
+    leave = ("upgrade", "--server", program(REDIS), "--yes")
+    assert ALLOW_MIXING in " ".join(ctl(*leave, status=1).split())
+    ctl(*ALLOW_MIXING.split()[2:], "--yes", typed=PASSWORD)
+    ctl(*leave)
+    assert send(port, "ACL USERS") == ["app", "default"]
+    ctl("upgrade", str(port), "--server", "shoal", "--yes")
+    [finding] = bus_findings(ctl)
+    assert finding["action"] == f"Upgrade or remove 127.0.0.1:{port + 1}"
+    ctl("upgrade", str(port + 1), "--server", "shoal", "--yes")
+    wait_until(lambda: bus_of(port) == bus_of(port + 1) == "protected", "the bus is protected")
+    assert send(port, "DBSIZE") == 1
