@@ -131,7 +131,8 @@ def parse_report(text: str) -> Report | None:
         actions = tuple(map(_action, fields["actions"][-ACTIONS_MAX:]))
         state = _one_of(State, fields["state"])
         who, reason, hint = (_text(fields[name]) for name in ("who", "reason", "hint"))
-        return Report(who, state, reason, hint, actions, tuple(map(_text, fields.get("spares", ()))))
+        spares = tuple(map(_text, fields.get("spares", [])[:]))  # only a sequence can be sliced
+        return Report(who, state, reason, hint, actions, spares)
     except _MALFORMED:
         return None
 
