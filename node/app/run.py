@@ -207,6 +207,7 @@ class NodeRunner:
             await services.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()
+            services.aof.settle()
             services.loop.end_last_turn()
             services.server.stop_listening()
             nursery.cancel_scope.cancel()

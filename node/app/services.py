@@ -357,7 +357,6 @@ class Services:
             propagation=self.propagation,
             faults=self.faults,
             stream=stream,
-            is_replica=self._has_primary,
         )
         self.aof = Aof(
             self.context,
@@ -377,7 +376,7 @@ class Services:
             position=self._snapshot_position,
             lineage=self.aof.snapshot_lineage,
             is_replica=self._has_primary,
-            has_record=lambda: writer.has_record,
+            has_other_copy=lambda: writer.has_record or self.aof.is_on,
             is_data_dropped=self._is_data_dropped,
             die=log.die,
         )

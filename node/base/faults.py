@@ -40,6 +40,7 @@ class Faults:
         self.is_dark = False
         self.sync_delay_ms = 0
         self.is_off_port = False
+        self.on_sync_delay: list[Callable[[], None]] = []
         self.on_port_change: list[Callable[[], None]] = []
         self.on_cut: list[Callable[[frozenset[str]], None]] = []
         self.on_healed: list[Callable[[frozenset[str]], None]] = []
@@ -62,14 +63,18 @@ class Faults:
 
     def slow_down(self, delay_ms: int, for_ms: int) -> None:
         """Delays every sync by `delay_ms`, for `for_ms` or until healed."""
-        self.speed_up()
-        self.sync_delay_ms = delay_ms
+        self._set_sync_delay(delay_ms)
         self._timers["disk"] = self._after(for_ms, self.speed_up)
 
     def speed_up(self) -> None:
         """Ends the sync delay."""
+        self._set_sync_delay(0)
+
+    def _set_sync_delay(self, delay_ms: int) -> None:
         self._forget("disk")
-        self.sync_delay_ms = 0
+        self.sync_delay_ms = delay_ms
+        for callback in self.on_sync_delay:
+            callback()
 
     def leave_port(self, for_ms: int) -> None:
         """Stays off a shared proxy port for `for_ms`, or until healed; 0 returns to it."""

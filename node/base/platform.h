@@ -35,6 +35,7 @@ typedef struct {
 #endif
 
 #define CONDITION_CLOCK CLOCK_MONOTONIC
+#define sync_data fdatasync
 
 static inline int create_alarm(Alarm *alarm) {
     alarm->fd = alarm->writer = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -71,6 +72,7 @@ static inline void thread_usage(struct rusage *usage) {
 
 #else
 
+#define sync_data fsync
 #define CONDITION_CLOCK CLOCK_REALTIME
 
 /* Makes a new descriptor non-blocking, and closes it on exec. */

@@ -17,6 +17,8 @@ cdef extern from "platform.h" nogil:
     void init_condition(void* condition)
     int wait_at_most(void* condition, void* mutex, int64_t timeout_ns)  # has the result of pthread_cond_timedwait
 
+    int sync_data(int fd)
+
     size_t malloc_usable_size(void* memory)
     void discard_pages(void* start, size_t size)  # gives them to the kernel; they stay mapped, with any content
     size_t program_break()  # the end of the C library's heap; 0 if it has none

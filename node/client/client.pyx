@@ -384,6 +384,7 @@ cdef class Client:
         if self.is_connected:
             if self.worker.holding == NULL:
                 self.worker.holding = new_batch()
+            self.worker.holding.awaits_replicas |= self.main_loop.guard.awaits_replicas
             if hold_reply(&self.held, self.worker.holding, offset, size, is_error):
                 _await_batch(self, self.worker.holding)
 
@@ -395,7 +396,7 @@ cdef class Client:
         cdef ReplyBatch* batch = self.worker.held_reads
         if batch == NULL or batch.offset != shown_offset:
             batch = new_batch()
-            batch.offset, batch.next = shown_offset, self.worker.held_reads
+            batch.offset, batch.next, batch.awaits_replicas = shown_offset, self.worker.held_reads, self.main_loop.guard.has_record
             self.worker.held_reads = batch
         if hold_reply(&self.held, batch, offset, size, False):
             _await_batch(self, batch)

@@ -19,11 +19,12 @@ cdef enum DataAccess:
 
 
 cdef class ReplyGuard:
-    cdef readonly bint is_on
+    cdef readonly bint is_on, has_record
+    cdef public bint awaits_replicas  # writes do, whether or not it is on
     cdef readonly int64_t visible_offset
     cdef public int64_t lease_until_ms, renew_from_ms
     cdef public object on_lease_wanted
-    cdef const int64_t* data_offset  # the stream's
+    cdef const int64_t* data_offset  # the stream's; without a record, the append-only file's `fed`
     cdef int64_t* changed_at  # by slot, and for ALL_SLOTS; NULL until it is first on
     cdef int64_t last_change  # the highest of them, apart from LATEST
     cdef int marking_threads  # those that have set some to LATEST

@@ -4,6 +4,9 @@
 A reply leaves at once if the last changes of its slots are within `visible_offset`, and its request arrived before the
 lease ends. Otherwise it is held. `node.dispatch.holding` decides that, and `node.replication.confirmation` releases it.
 
+Without a record, and on a replica, it is on with `appendfsync always`. Its offsets are then positions in the append-only
+file, of which the synced ones are visible, and no lease is needed.
+
 Times are those of `lease_clock_ms`. Workers read the offsets without a lock; the lease changes only while they are stopped.
 """
 
@@ -37,16 +40,16 @@ cdef class ReplyGuard:
     def __dealloc__(self):
         free(self.changed_at)
 
-    def turn_on(self):
-        """Starts over: any slot may have been changed by the stream's last change."""
+    def turn_on(self, *, bint has_record):
+        """Starts over: any slot may have been changed by the last change."""
         cdef int64_t* offsets = <int64_t*> allocate((ALL_SLOTS + 1) * sizeof(int64_t))
         memset(offsets, 0, ALL_SLOTS * sizeof(int64_t))
         free(self.changed_at)
         offsets[<int> ALL_SLOTS] = self.last_change = self.data_offset[0]
-        self.changed_at, self.visible_offset, self.is_on = offsets, NO_OFFSET, True
+        self.changed_at, self.visible_offset, self.is_on, self.has_record = offsets, NO_OFFSET, True, has_record
 
     def turn_off(self):
-        self.is_on = False
+        self.is_on = self.has_record = False
 
     def last_change_of(self, int slot):
         """The offset of the slot's last change; only while the guard is on."""

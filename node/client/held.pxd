@@ -9,8 +9,9 @@ from node.engine.core.buffer cimport Buffer
 
 cdef struct ReplyBatch:  # the replies to the writes of one turn, some to its reads, or the reply to a forwarded request
     Topic clients  # that have any
-    ReplyBatch* next  # for whoever decides when they leave, like the next three
-    int64_t offset, since_ms, ran_ms
+    ReplyBatch* next  # for whoever decides when they leave, like the next four
+    int64_t offset, fed, since_ms, ran_ms
+    bint awaits_replicas  # as of when its requests ran; else only the append-only file
     size_t uses  # one for each write, and one until it is released
     int writes  # replies that are not errors
     bint is_released

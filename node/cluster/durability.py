@@ -56,7 +56,7 @@ class Durability:
             self._followed = inputs
             self._follow_shard()
         # A demotion waits for a running script. The rule of another shard must not release replies meanwhile.
-        is_leaving = self._confirmation.guard.is_on and core.state.me.is_replica
+        is_leaving = self._confirmation.guard.has_record and core.state.me.is_replica
         if core.commit_rule is not self._rule and not is_leaving:
             self._apply(core.commit_rule)
 

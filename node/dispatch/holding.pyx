@@ -85,6 +85,8 @@ cdef int guard_reply(ReplyGuard guard, Call call, size_t offset, bint is_write, 
     if shown == NO_OFFSET:
         return 0
     if shown <= peek_int64(&guard.visible_offset):
+        if not guard.has_record:
+            return 0
         if not call.client.received_ms:
             call.client.received_ms = guard.use_lease()
         if call.client.received_ms < guard.lease_until_ms:

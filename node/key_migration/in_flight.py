@@ -89,7 +89,7 @@ class KeysInFlight:
         if command.name == b"_RESERVE" and argv[1].upper() == b"DRAIN" and client.origin_id:
             return _wait(client, next(reversed(self._waiting.values())))
         if not command.has_keys:
-            may_flush = command.flags & Flag.WRITE and not reads_now and self._clients.guard.is_on
+            may_flush = command.flags & Flag.WRITE and not reads_now and self._clients.guard.has_record
             return _wait(client, next(iter(self._waiting.values()))) if may_flush else None
         try:
             keys = command.keys_of(argv)

@@ -10,7 +10,7 @@ gave way to clients has not failed: it is scheduled again.
 
 A replica cannot refuse its primary's writes. In that condition it follows redis-server's rule and exits on
 the first change from its primary, because it cannot persist it. With replica-ignore-disk-write-errors, or
-in a shard that `has_record`, it continues and logs a warning.
+if it `has_other_copy` (an AOF, or a shard with a record), it continues and logs a warning.
 
 Source: redis.conf's chapter on snapshotting; https://redis.io/docs/management/persistence/; the log lines are
 Redis 7.2's.
@@ -87,7 +87,7 @@ class SnapshotSaver:
         position: Callable[[], StreamPosition | None],
         lineage: Callable[[bool], bytes],
         is_replica: Callable[[], bool],
-        has_record: Callable[[], bool],
+        has_other_copy: Callable[[], bool],
         is_data_dropped: Callable[[], bool],
         die: Callable[[str], None],
     ) -> None:
@@ -109,7 +109,7 @@ class SnapshotSaver:
         self._last_peak_bytes = 0
         self.position = position
         self.is_replica = is_replica
-        self._has_record = has_record
+        self._has_other_copy = has_other_copy
         self.is_data_dropped = is_data_dropped
         self.die = die
         self.last_save_s, self._saved_s = int(time.time()), time.monotonic()
@@ -345,7 +345,7 @@ class SnapshotSaver:
         changes, self._changes_seen = self._changes_seen, self._changes.total
         if not self.is_replica() or changes == self._changes.total:
             return
-        if not (self._has_record() or self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]):
+        if not (self._has_other_copy() or self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]):
             self.die(
                 "Replica was unable to write command to disk: its snapshots fail. Exiting, since "
                 "replica-ignore-disk-write-errors is no..."

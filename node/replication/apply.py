@@ -2,8 +2,7 @@
 
 The event loop reads the socket, and the dispatcher runs the commands straight from the received bytes
 (`node.replication.reader`). What takes longer than a slice is finished by a task, while the socket waits.
-So is a write that has to wait for this node's snapshot. With appendfsync always each slice costs an fsync, so
-it may take as long as one: otherwise a replica with a slow disk would fall behind without bounds.
+So is a write that has to wait for this node's snapshot.
 After each slice, exactly the applied bytes are counted and relayed to our own replicas. A transaction is
 applied and counted only when its EXEC arrives, so a replica that loses the link inside a transaction resumes
 from before it.
@@ -178,7 +177,6 @@ class Applier(StreamReader):
 
     def every_second(self, timeout_s: int) -> None:
         """Counts its calls, so that a pause of this process is not taken for the primary's silence."""
-        self.slice_ns = max(SLICE_NS, self._aof.writer.blocked_ns)
         is_silent = self._is_polled and self._offset_before == self.read_offset
         self._silent_s, self._offset_before = self._silent_s + 1 if is_silent else 0, self.read_offset
         if self._silent_s >= timeout_s:
@@ -228,12 +226,12 @@ class Applier(StreamReader):
             self.acknowledge_soon()
 
     def watch_syncs(self) -> None:
-        """Acknowledges again after each sync, as long as the primary waits for one."""
+        """Acknowledges after each sync, as long as the primary waits for one."""
         callbacks = self._aof.writer.on_synced
-        if self.acknowledge_soon in callbacks:
-            callbacks.remove(self.acknowledge_soon)
+        if self.acknowledge in callbacks:
+            callbacks.remove(self.acknowledge)
         if self.awaits_sync and not self.client.closing:
-            callbacks.append(self.acknowledge_soon)
+            callbacks.append(self.acknowledge)
 
     def acknowledge_soon(self) -> None:
         self._ack_due.set()

@@ -19,6 +19,9 @@ this node could not append to its own append-only file.
 In a shard with a record, its `CommitRule` takes the place of the directives. Once the record is active, reads
 may be held too (`node.client.guard`). They get TRYAGAIN where a write would get its error.
 
+With `appendfsync always`, writes and reads are held in the same way until our own file has synced what they
+show, on any node. If it cannot, reads get MISCONF.
+
 docs/durability.md describes the guarantee, and README.md why elections preserve it.
 """
 
@@ -31,6 +34,7 @@ from node.base.state import StateFlag
 from node.config import table as directives
 from node.context import NodeContext
 from node.dispatch.propagation import TurnWriter
+from node.persistence.aof.service import Aof
 from node.replication.grace import FAILOVER_MS, GracePeriod
 from node.replication.replicas import Replica, Replicas
 from node.replication.reply_queue import HeldReplies, ReplyQueue
@@ -50,7 +54,7 @@ class WriteConfirmation(ReplyQueue):
     """Holds replies until enough replicas have acknowledged the writes.
 
     `makes_stream` returns whether the node is a primary. `recheck` is called when replicas turn out to be
-    behind, and must call `update`. `file` must be set to the `AofWriter`.
+    behind, and must call `update`. `connect_to` must follow.
 
     `wanted` is 0 while the mode is off. `required` replicas must have a write before it is answered; 0 while
     degraded. A cluster sets `member_of`, which returns the node id of a link that is our replica's, or "".
@@ -88,6 +92,20 @@ class WriteConfirmation(ReplyQueue):
         self.has_record = False
         self.member_of: Callable[[Replica], str] | None = None
         stream.on_new_id.append(self._history_changed)
+
+    def connect_to(self, aof: Aof) -> None:
+        self._aof, self.file = aof, aof.writer
+        aof.writer.on_synced.append(self._synced)
+        aof.on_change.append(self._recheck)
+
+    def _synced(self) -> None:
+        self.release_due()
+        if self.file.sync_error:
+            writes, reads = self.take_unsynced()
+            self.not_written(writes + self.take_held())
+            self.not_readable(reads)
+        elif self._replicas.on_ack:
+            self._timers.after(0, self._replicas.notify)
 
     @property
     def refuses(self) -> bool:
@@ -164,14 +182,21 @@ class WriteConfirmation(ReplyQueue):
         leading.
         """
         if self._makes_stream() and self.leads:
-            replies.release()
+            self.let_go([replies])
         else:
             self._reject([replies])
 
-    def not_written(self, replies: HeldReplies, why: str) -> None:
-        self.unconfirmed += replies.fail(
-            error(b"UNCONFIRMED The write was made, but is not in the append-only file: " + why.encode())
-        )
+    def not_written(self, writes: list[HeldReplies]) -> None:
+        why = self._aof.writer.error.encode()
+        for replies in writes:
+            self.unconfirmed += replies.fail(
+                error(b"UNCONFIRMED The write was made, but is not in the append-only file: " + why)
+            )
+
+    def not_readable(self, reads: list[HeldReplies]) -> None:
+        why = self._aof.writer.error.encode()
+        for replies in reads:
+            replies.fail(error(b"MISCONF The data has a write that is not in the append-only file: " + why))
 
     @property
     def _timeout_ms(self) -> int:
@@ -217,11 +242,10 @@ class WriteConfirmation(ReplyQueue):
 
     def _give_up(self, late: list[HeldReplies]) -> None:
         """Answers writes that were executed but not confirmed, according to the policy."""
-        if not self._may_degrade:
+        if self._may_degrade:
+            self.let_go(late)
+        else:
             self._reject(late)
-            return
-        for replies in late:
-            replies.release()
 
     def _reject(self, late: list[HeldReplies]) -> None:
         refusal = error(
@@ -248,7 +272,8 @@ class WriteConfirmation(ReplyQueue):
             wanted = rule.needed
         self.has_record = rule.in_sync is not None or bool(rule.awaited)
         self.wanted = max(wanted, int(self.has_record))
-        self._server_state.set(StateFlag.DURABLE, self.wanted > 0)
+        self.guard.awaits_replicas = self.wanted > 0
+        self._server_state.set(StateFlag.DURABLE, self.wanted > 0 or self._aof.holds_replies)
         self._apply(rule)
         was_short, self.is_short = self.is_short, wanted > 0 and self.confirming() < wanted
         self.required = 0 if self.is_short and self._may_degrade else wanted
@@ -293,20 +318,22 @@ class WriteConfirmation(ReplyQueue):
         for link in self._replicas.all:
             link.counts, link.is_awaited = link in counted, link in awaited
         self.awaited_count, self.floor_offset = len(awaited), rule.floor_offset
-        if rule.in_sync is None:
-            self.guard.turn_off()
+        has_record = rule.in_sync is not None
+        if not has_record:
             for replies in self.take_reads():
                 replies.release()
-        elif not self.guard.is_on:
-            self.guard.turn_on()
+        if not (has_record or self._aof.holds_replies):
+            self.guard.turn_off()
+        elif not self.guard.is_on or self.guard.has_record != has_record:
+            self.start_guard(has_record=has_record)
 
     def _history_changed(self) -> None:
         """Acknowledgements under an earlier replication id prove nothing."""
         self.forget_offsets()
         for link in self._replicas.all:
             link.proven_offset = -1
-        if self.guard.is_on:
-            self.guard.turn_on()
+        if self.guard.has_record:
+            self.start_guard(has_record=True)
 
     def role_changed(self) -> None:
         """Refuses all held replies: after a role change, no replica will acknowledge them."""
@@ -331,5 +358,5 @@ class WriteConfirmation(ReplyQueue):
             self._timers.at(self._clock.steady_ms, lambda: self.refuse_reads(reads))
 
     def _let_all_go(self) -> None:
-        for replies in self.take_held():
-            replies.release()
+        if writes := self.take_held():
+            self.let_go(writes)

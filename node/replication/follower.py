@@ -166,6 +166,7 @@ class Follower:
         self._hurry = trio.Event()
         self._released = trio.Event()
         self._released.set()
+        self._is_held = False  # by the cluster
         self._db_index = 0  # the stream's selected database while there is no link, also across primaries
         self._data_ms: int | None = None  # when our data last matched the primary's
         self._refusals = ApplyErrorHandler(
@@ -199,6 +200,7 @@ class Follower:
         self.lacks_keys: Callable[[], bool] = bool  # that the stream has at our offset
         self._on_new_history = on_new_history
         context.config.on_change_of((directives.MASTERAUTH, directives.MASTERUSER), self.hurry_up)
+        context.config.on_change_of((directives.REPLICA_IGNORE_DISK_WRITE_ERRORS,), self.check_hold)
 
     # Orders
 
@@ -639,6 +641,14 @@ class Follower:
 
     def hold(self, *, held: bool) -> None:
         """Suspends or resumes the connection to the primary."""
+        self._is_held = held
+        self.check_hold()
+
+    def check_hold(self) -> None:
+        """Also suspends it while the AOF fails, or the stream would pile up. A record has its own rule."""
+        file = self._aof.writer
+        goes_on = file.has_record or self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]
+        held = self._is_held or bool(file.error and not goes_on)
         if held != self._released.is_set():
             return
         if held:

@@ -224,27 +224,31 @@ cdef class StreamReader(CompiledSource):
         if self.wants_sync:
             self.wants_sync = False
             self._file.hurry()
-        if not self.send_ack():
+        if self._dispatcher.depth or not self.send_ack():
             self.acknowledge_soon()
 
     cpdef bint send_ack(self) except -1:
         cdef char[128] request
         cdef int size
-        cdef int64_t synced_offset
+        cdef int64_t offset, synced_offset
         if not (self.is_cleared or self.may_acknowledge()):
             return False
         if self.client.closing or (self._unsent_ack and not self._send()):
             return False
         if self.is_awaited or bytes_len(self._file.position_prefix):  # postponed writes would be left out
             self._file.write_all()
+        offset = -1 if self.awaits_files else self._file.offset_to_acknowledge()
         size = snprintf(request, sizeof(request), b"*%d\r\n$8\r\nREPLCONF\r\n", <int> (5 if self.has_file else 3))
-        size += _put_offset(request + size, b"$3\r\nACK", -1 if self.awaits_files else self._file.offset_to_acknowledge())
+        size += _put_offset(request + size, b"$3\r\nACK", offset)
         if self.has_file:
             synced_offset = self._file.synced_offset() if self.has_base else 0
             size += _put_offset(request + size, b"$4\r\nFACK", synced_offset)
             if self.awaits_sync != ((self.awaits_sync or self.is_awaited) and synced_offset < self._stream.offset):
                 self.awaits_sync = not self.awaits_sync
                 self.watch_syncs()
+        if self.is_awaited and self._file.syncs_each_write and self._file.syncing and 0 <= offset < self._stream.offset:
+            self.is_awaited = False  # the end of the sync has the answer
+            return True
         self._unsent_ack, self.is_awaited = request[:size], False
         return self._send()
 

@@ -19,6 +19,8 @@ cdef struct Batches:  # in order of time
 
 cdef class ReplyQueue(ReplyHolder):
     cdef Batches _writes, _reads
+    cdef Batches _unsynced_writes, _unsynced_reads  # they wait only for our own file
+    cdef int64_t _kept_fed  # of that file, as of its last sync that counts
     cdef public Py_ssize_t wanted, required, awaited_count
     cdef public int64_t floor_offset
     cdef readonly int64_t confirmed_offset

@@ -142,7 +142,8 @@ class Replication:
         )
         self.failover = Failover(context, stream=self.stream, primary=self.primary, roles=self)
         self.follower.failover = self.failover
-        self.primary.confirmation.file = aof.writer
+        self.primary.confirmation.connect_to(aof)
+        aof.writer.on_error += [self.choose_expiry, self.follower.check_hold]
         self.on_data_replaced.append(aof.start_anew)
         stream.on_new_id.extend([aof.writer.stop_positions, self._name_history])
         aof.on_change.append(self.follower.recheck)
@@ -564,8 +565,9 @@ class Replication:
 
     @property
     def keys_expire(self) -> bool:
-        """Whether keys may expire: not on a replica, and not while writes are paused."""
-        return self.is_primary and not (self.primary.offset_held or StateFlag.PAUSED in self._server_state)
+        """Whether keys may expire: not on a replica, and not while writes are paused or the AOF fails."""
+        is_paused = self.primary.offset_held or StateFlag.PAUSED in self._server_state
+        return self.is_primary and not (is_paused or self._aof.writer.error)
 
     def _choose_sink(self) -> None:
         self._name_history()
@@ -602,7 +604,7 @@ class Replication:
                 self._clients.redirect(client, UNBLOCKED)
                 if client.proxy is None:
                     client.close_after_reply()
-            elif self._clients.guard.is_on:
+            elif self._clients.guard.has_record:
                 self._clients.refuse_read(client, UNCERTAIN_READ)
 
     def _new_link_client(self, address: bytes) -> Client:

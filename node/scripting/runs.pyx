@@ -254,7 +254,7 @@ cdef class ScriptCalls(Commands):
         cdef bint is_served = bytearray_data(run.client.served)[call.slot] == SERVED
         # A key that the script has not declared may be in flight, or on the other side of an open slot.
         cdef bint is_declared = is_served or _declares_keys(run, call), is_refused = False
-        cdef bint is_unchecked = not is_declared and self._dispatcher.effects.guard.is_on
+        cdef bint is_unchecked = not is_declared and self._dispatcher.effects.guard.has_record
         if not is_served:
             call.client.has_admitted_keys = is_declared and call.slot == run.slot
             try:  # as in Redis, a target without a record also serves undeclared keys

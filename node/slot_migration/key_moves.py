@@ -196,7 +196,7 @@ class KeyMoves:
 
     def check_flush(self) -> None:
         """Raises CommandError for a flush that could not wait: it is part of a request for another slot."""
-        if self._clients.guard.is_on and (self._doubts or self._cluster.router.in_flight):
+        if self._clients.guard.has_record and (self._doubts or self._cluster.router.in_flight):
             raise CommandError(b"TRYAGAIN Keys are being migrated to another node")
 
     # Events

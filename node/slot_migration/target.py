@@ -397,7 +397,7 @@ class MigrationTarget:
         """
         aof, fed = self._aof, self._aof.writer.fed
         aof.writer.hurry()
-        return lambda: not aof.holds_all or aof.is_safe(fed)
+        return lambda: not (aof.holds_all or aof.writer.error) or aof.is_safe(fed)
 
     def cannot_append(self) -> bool:
         return StateFlag.AOF_FAILED in self._server_state

@@ -230,19 +230,6 @@ def test_a_full_disk_refuses_writes_until_there_is_space(ready_node: Start, tmp_
     assert client.call("STRLEN", "b") == 1000
 
 
-def test_with_fsync_always_a_full_disk_ends_the_node_before_any_reply(
-    ready_node: Start, tmp_path: Path
-) -> None:
-    node = ready_node("--dir", str(tmp_path), "--appendonly", "yes", "--appendfsync", "always", "--save", "")
-    client = node.connect()
-    client.call("SET", "a", "1")
-    limit_files(node, 100_000)
-    client.send(hiredis.pack_command(("SET", "b", "x" * 200_000)))
-    assert client.is_closed()
-    assert node.exit_status() == 1
-    node.wait_for_log("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...")
-
-
 def test_a_rewrite_that_finds_no_space_changes_nothing(ready_node: Start, tmp_path: Path) -> None:
     arguments = ["--dir", str(tmp_path), "--appendonly", "yes", "--save", ""]
     node = ready_node(*arguments)

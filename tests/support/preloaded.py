@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import struct
 import subprocess
+import uuid
 from pathlib import Path
 
 from programs import program
@@ -47,6 +49,67 @@ ssize_t writev(int fd, const struct iovec *parts, int count) {
 }
 """
 """Every second append to a file with the mode 744 blocks, as behind a slow fsync."""
+
+DISK = r"""
+#include <errno.h>
+#include <linux/fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static int is_set(const char *file, const char *flag) {
+    char path[4200];
+    sprintf(path, "%.*s/../%s", (int) (strrchr(file, '/') - file), file, flag);
+    return !access(path, F_OK);
+}
+
+static void note(const char *file, const char *log, const struct stat *status) {
+    char path[4200];
+    sprintf(path, "%.*s/../%s", (int) (strrchr(file, '/') - file), file, log);
+    FILE *lines = fopen(path, "a");
+    fprintf(lines, "%s %ld\n", strrchr(file, '/') + 1, (long) status->st_size);
+    fclose(lines);
+}
+
+int fdatasync(int fd) {
+    char link[32], file[4096] = "";
+    struct stat status;
+    sprintf(link, "/proc/self/fd/%d", fd);
+    if (readlink(link, file, sizeof file - 1) < 0 || !strstr(file, ".aof") || !strstr(file, ".incr"))
+        return syscall(SYS_fdatasync, fd);
+    fstat(fd, &status);
+    note(file, "begun", &status);
+    do usleep(2000);
+    while (is_set(file, "gate"));
+    if (is_set(file, "fails")) return errno = EIO, -1;
+    if (readlink(link, memset(file, 0, sizeof file), sizeof file - 1) > 0) note(file, "synced", &status);
+    return 0;
+}
+
+int open64(const char *path, int flags, int mode) {
+    static char own_id[4200];
+    const char *name = strrchr(path, '/');
+    if (name && !strcmp(name, "/nodes.conf")) sprintf(own_id, "%.*s/boot_id", (int) (name - path), path);
+    if (!strcmp(path, "/proc/sys/kernel/random/boot_id") && !access(own_id, F_OK)) path = own_id;
+    return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+}
+"""
+"""Stands in for the syncs of an AOF's increments, by files in the node's directory.
+
+A sync appends the increment's name and size to `begun`, and waits while `gate` exists. Then it fails if
+`fails` exists, or else appends the same to `synced`. A `boot_id` beside nodes.conf replaces the kernel's.
+"""
+
+
+def cut_power(directory: Path) -> None:
+    """Leaves a killed node, which had the library `DISK`, only what it has synced of its increments."""
+    sizes = dict(line.rsplit(" ", 1) for line in (directory / "synced").read_text().splitlines())
+    for file in directory.glob("appendonlydir/*.incr.aof"):
+        os.truncate(file, int(sizes.get(file.name, 0)))
+    (directory / "boot_id").write_text(str(uuid.uuid4()))
 
 
 class SharedNumber:

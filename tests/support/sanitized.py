@@ -94,6 +94,7 @@ THREAD_RUN = [
     "tests/random/test_snapshots.py::test_workers_that_write_at_the_same_time",
     "tests/integration/test_worker_threads.py",
     "tests/integration/test_workers_without_stops.py",
+    "tests/integration/test_synced_writes.py::test_syncs_beside_workers_and_rewrites",
     "tests/integration/test_writes_during_snapshots.py",
     "tests/integration/test_hash_templates.py::test_workers_create_use_and_release_the_same_templates",
     "tests/integration/test_compression.py::test_workers_share_the_dictionaries",

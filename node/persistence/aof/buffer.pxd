@@ -7,6 +7,7 @@ from node.client.output cimport Output
 from node.dispatch.propagation cimport Sink
 from node.engine.keyspace.database cimport Policy
 from node.persistence.aof.appender cimport Appender
+from node.persistence.aof.syncer cimport Syncer
 
 
 cdef class AofBuffer(Sink):
@@ -18,14 +19,15 @@ cdef class AofBuffer(Sink):
     cdef int64_t _stamped_s
     cdef readonly int64_t fed
     cdef public int64_t written_fed, written_offset, synced_fed, size_bytes
-    cdef int64_t _synced_offset
+    cdef readonly int64_t kept_fed
+    cdef int64_t _synced_offset, _kept_offset, _sync_ended_ns
     cdef public Appender appender
     cdef public str write_error, sync_error
-    cdef readonly list retired  # earlier appenders, to be synced and closed
+    cdef public Syncer syncer  # None until there is a file
+    cdef readonly bint syncing  # until the end of the last sync has been noticed
     cdef readonly list on_synced
-    cdef object _faults
     cdef public bint stamps, postpones, syncs_each_write, ignores_errors
-    cdef public double last_sync_s, sync_due_s  # monotonic time
+    cdef public double sync_due_s  # monotonic time
     cdef readonly double last_stall_s
     cdef readonly int stalls  # recent writes that have waited long for the disk
     cdef public bytes position_prefix  # unless empty, each write ends with this and the stream's offset
@@ -39,8 +41,8 @@ cdef class AofBuffer(Sink):
     cdef int _write(self, bint force) except -1 nogil
     cdef int _append(self, size_t* written_bytes) noexcept nogil
     cdef bint write_all(self) except -1 nogil
-    cpdef sync_now(self)
-    cpdef synced_up_to(self, int64_t fed, int64_t offset)
+    cdef void ask_to_sync(self) noexcept nogil
+    cdef int64_t kept_offset(self) noexcept nogil
     cpdef int64_t synced_offset(self)
     cpdef int64_t offset_to_acknowledge(self)
 

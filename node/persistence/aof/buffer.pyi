@@ -1,10 +1,10 @@
 from collections.abc import Callable
 
 from node.base.clock import Clock
-from node.base.faults import Faults
 from node.dataset.database import Policy
 from node.dispatch.propagation import Sink
 from node.persistence.aof.appender import Appender
+from node.persistence.aof.syncer import Syncer
 
 class AofBuffer(Sink):
     fed: int
@@ -13,7 +13,9 @@ class AofBuffer(Sink):
     synced_fed: int
     size_bytes: int
     appender: Appender | None
-    retired: list[Appender]
+    syncer: Syncer | None
+    syncing: bool
+    sync_age_s: float
     on_synced: list[Callable[[], None]]
     write_error: str
     sync_error: str
@@ -21,7 +23,6 @@ class AofBuffer(Sink):
     postpones: bool
     syncs_each_write: bool
     ignores_errors: bool
-    last_sync_s: float
     sync_due_s: float
     last_stall_s: float
     stalls: int
@@ -32,14 +33,15 @@ class AofBuffer(Sink):
     history: bytes
     is_history_due: bool
     buffer_bytes: int
-    def __init__(self, clock: Clock, stream: Sink, policy: Policy, faults: Faults) -> None: ...
+    def __init__(self, clock: Clock, stream: Sink, policy: Policy) -> None: ...
     def annotate(self, line: bytes) -> None: ...
     def mark(self) -> None: ...
     def flush(self) -> None: ...
     def write(self) -> None: ...
     def write_out(self) -> str: ...
-    def sync_now(self) -> None: ...
-    def synced_up_to(self, fed: int, offset: int) -> None: ...
+    def sync_soon(self) -> None: ...
+    def readable(self) -> bool: ...
+    def skip_to_end(self) -> None: ...
     def notify_synced(self) -> None: ...
     def synced_offset(self) -> int: ...
     def offset_to_acknowledge(self) -> int: ...

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What `node.persistence.aof.writer.AofWriter` does in every turn: it buffers the changes, appends them, and may sync."""
+"""What `node.persistence.aof.writer.AofWriter` does in every turn: it buffers the changes, appends them, and follows their syncs."""
 
 from libc.stdio cimport snprintf
 from libc.string cimport memset
@@ -10,6 +10,7 @@ from node.base.parallel cimport Mutex, is_parallel, lock, pthread_mutex_init, re
 from node.client.output cimport move_output, share_output
 from node.engine.core.blob cimport Blob
 from node.engine.core.spliced cimport Spliced
+from node.persistence.aof.syncer cimport Position, Progress
 
 
 cdef extern from "<pthread.h>" nogil:
@@ -38,14 +39,17 @@ cdef class AofBuffer(Sink):
 
     A position in the log is a number of runs of commands that were `fed`. `written_fed` is the one up to which they are in the
     file, and `written_offset` the matching offset of the replication `stream`. Up to `synced_fed` they would survive a power
-    failure. The writer keeps the other public attributes up to date, and has the methods for all that is unusual.
+    failure. Up to `kept_fed` they are as safe as appendfsync promises: synced with `always`, else written. No position
+    counts while there is a `sync_error`.
+
+    The writer keeps the other public attributes up to date, and has the methods for all that is unusual.
     """
 
-    def __init__(self, Clock clock not None, Sink stream not None, Policy policy not None, faults):
+    def __init__(self, Clock clock not None, Sink stream not None, Policy policy not None):
         self._clock, self._stream, self._policy, self.is_file, self.position_prefix = clock, stream, policy, True, b""
         self.write_error = self.sync_error = ""
         self.history = b""
-        self._faults, self.retired, self.on_synced = faults, [], []
+        self.on_synced = []
 
     def __dealloc__(self):
         move_output(&self._unwritten, NULL, self._unwritten.size)
@@ -91,9 +95,6 @@ cdef class AofBuffer(Sink):
             _wait_for_writer()
         if not self._has_news:
             return 0
-        if has_text(self.write_error) or has_text(self.sync_error):
-            with gil:
-                self.cannot_persist()
         return 0 if has_text(self.write_error) else self._write(False)
 
     def write(self):
@@ -130,11 +131,13 @@ cdef class AofBuffer(Sink):
             with gil:
                 self.write_recovered()
         if self.syncs_each_write:
+            self.ask_to_sync()
+            return 0
+        if started_ns >= self.sync_due_s * 1e9:
             with gil:
-                self.sync_now()
-        elif started_ns >= self.sync_due_s * 1e9:
-            with gil:
-                self.sync_if_due()
+                if self.sync_if_due():
+                    return 0
+        self.kept_fed, self._kept_offset = fed, offset
         _count_stall(self, started_ns / 1e9, now_ns() / 1e9)
         return 0
 
@@ -172,24 +175,42 @@ cdef class AofBuffer(Sink):
             self._write(True)
         return not self._unwritten.size or not has_text(self.write_error)
 
-    cpdef sync_now(self):
-        """Syncs the written data in this thread."""
-        if self._faults.sync_delay_ms:
-            self._faults.before_sync()
-        try:
-            for appender in self.retired:
-                appender.sync()
-            self.appender.sync()
-        except OSError as failed:
-            self.sync_failed(failed)
-        self.last_sync_s = now_ns() / 1e9
-        self.synced_up_to(self.written_fed, self.written_offset)
-        if self.on_synced:
-            self.notify_synced()
+    cdef void ask_to_sync(self) noexcept nogil:
+        self.syncing = True
+        self.syncer.ask(-1 if self.appender is None else self.appender.fd, Position(self.written_fed, self.written_offset))
 
-    cpdef synced_up_to(self, int64_t fed, int64_t offset):
-        if fed >= self.synced_fed:
-            self.synced_fed, self._synced_offset = fed, offset
+    def sync_soon(self):
+        self.ask_to_sync()
+
+    def readable(self):
+        """The event loop calls this after a sync."""
+        self.syncer.reset_alarm()
+        cdef Progress progress = self.syncer.progress()
+        self.syncing = progress.is_busy
+        if progress.synced.fed > self.synced_fed:
+            self.synced_fed, self._synced_offset = progress.synced.fed, progress.synced.offset
+        if progress.synced.fed > self.kept_fed:
+            self.kept_fed, self._kept_offset = progress.synced.fed, progress.synced.offset
+        if progress.error and not self.sync_error:
+            self.sync_failed(progress.error)
+        if not self.syncs_each_write:
+            self.sync_ended()
+        elif progress.ended_ns != self._sync_ended_ns:
+            self._sync_ended_ns = progress.ended_ns
+            _count_stall(self, (progress.ended_ns - progress.took_ns) / 1e9, progress.ended_ns / 1e9)
+        self.notify_synced()
+        return True
+
+    @property
+    def sync_age_s(self):
+        """For how long the current sync has been running."""
+        cdef int64_t started_ns = self.syncer.progress().started_ns if self.syncing else 0
+        return (now_ns() - started_ns) / 1e9 if started_ns else 0
+
+    def skip_to_end(self):
+        """Counts all changes so far as synced, because no file is to have them. The stream's offset may have gone back."""
+        self.written_fed = self.synced_fed = self.kept_fed = self.fed
+        self.written_offset = self._synced_offset = self._kept_offset = self._stream.offset
 
     def notify_synced(self):
         for callback in tuple(self.on_synced):
@@ -199,11 +220,14 @@ cdef class AofBuffer(Sink):
         """The replication offset up to which all changes would survive a power failure."""
         return self._stream.offset if self.synced_fed == self.fed else self._synced_offset
 
+    cdef int64_t kept_offset(self) noexcept nogil:
+        """The one that matches `kept_fed`."""
+        if has_text(self.sync_error):
+            return -1
+        return self._stream.offset if self.kept_fed == self.fed else self._kept_offset
+
     cpdef int64_t offset_to_acknowledge(self):
-        """The one up to which they would survive a crash of this process, unless it `ignores_errors`."""
-        if not (self._unwritten.size or _appended_bytes) or (self.ignores_errors and has_text(self.write_error)):
-            return self._stream.offset
-        return self.written_offset
+        return self._stream.offset if self.ignores_errors and (self.write_error or self.sync_error) else self.kept_offset()
 
     def drop_pending(self):
         move_output(&self._unwritten, NULL, self._unwritten.size)

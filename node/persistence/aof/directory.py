@@ -15,6 +15,7 @@ import shutil
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
+from pathlib import Path
 
 from node.base.files import sync_directory
 from node.base.folder import Folder, PathIn
@@ -59,6 +60,11 @@ class AofDirectory:
     @property
     def manifest_path(self) -> str:
         return os.path.join(self.path, f"{self.stem}.manifest")
+
+    @property
+    def is_synced(self) -> bool:
+        """Whether the last change of the manifest would survive a power failure."""
+        return not self._sync_failure
 
     def path_of(self, file: AofFile) -> str:
         return os.path.join(self.path, file.name)
@@ -156,7 +162,10 @@ class AofDirectory:
         if self.manifest.increments:
             increment = self.manifest.increments[-1]
             self._notice(f"Opening AOF incr file {increment.name} on server start")
-            return self._open(self.path_of(increment), fresh=False)
+            appender = self._open(self.path_of(increment), fresh=False)
+            with suppress(OSError):  # a broken disk shows at the first write
+                appender.sync()  # clients will see what a killed process has left unsynced
+            return appender
         return self.new_increment("server start")
 
     def new_increment(self, occasion: str) -> Appender:
@@ -170,6 +179,30 @@ class AofDirectory:
             raise
         self._notice(f"Creating AOF incr file {increment.name} on {occasion}")
         return appender
+
+    def unlisted_increment(self) -> tuple[Appender, Callable[[], None]]:
+        """Like `new_increment`, without a sync. The function that it returns must add it to the manifest.
+
+        That may run in a thread, needs no more space, and raises OSError.
+        """
+        after, increment = self.manifest.with_increment(self.stem)
+        draft = os.path.join(self.path, f"{_TEMPORARY_BASE}manifest")
+        try:
+            shutil.copy(self.manifest_path, draft)  # for its mode
+            Path(draft).write_bytes(after.dump())
+        except OSError as error:
+            raise AofError(f"Can't write the AOF manifest file {draft}: {error.strerror}") from error
+
+        def list_it() -> None:
+            with open(draft, "rb") as file:
+                os.fsync(file.fileno())
+            os.rename(draft, self.manifest_path)
+            self.manifest = after
+            sync_directory(self.path)
+
+        appender = self._open(self.path_of(increment), fresh=True)
+        self._notice(f"Creating AOF incr file {increment.name} on background rewrite")
+        return appender, list_it
 
     @property
     def _temporary_increment(self) -> str:

@@ -3,7 +3,8 @@
 Appending switches to a new increment. A snapshot of that instant is written in the background. When it
 is done, its file becomes the base and the older files become history. A failed rewrite only adds an
 increment. So after `FAILURES_FREE` failures in a row, automatic rewrites back off: one minute at first, then
-twice as long each time, up to an hour. An explicitly requested rewrite does not wait.
+twice as long each time, up to an hour. A first base is tried every minute, and an explicitly requested
+rewrite does not wait.
 
 Source: https://redis.io/commands/bgrewriteaof/; redis.conf, auto-aof-rewrite-percentage; figures of Redis
 7.0.
@@ -18,6 +19,7 @@ from dataclasses import dataclass, field
 
 from node.base.folder import PathIn
 from node.persistence.aof.directory import AofDirectory
+from node.persistence.aof.errors import AofError
 from node.persistence.aof.states import AofState
 
 FAILURES_FREE = 3
@@ -33,12 +35,16 @@ class NewBase:
     path: PathIn
     suffix: str
     state: AofState
+    increment: str  # the path of the file that has the later changes
     keeps_history: bool
     size_bytes: int = 0
     log_lines: list[str] = field(default_factory=list)
 
     def install(self) -> None:
         """Makes the complete file the base. Runs in a thread. Raises AofError, OSError."""
+        listed = [file.name for file in self.directory.manifest.increments]
+        if self.state is AofState.ON and os.path.basename(self.increment) not in listed:
+            raise AofError(f"{self.increment} could not be added to the manifest")
         self.size_bytes = os.stat(self.path).st_size
         first, keep = self.state is AofState.STARTING, int(self.state is not AofState.OFF)
         self.log_lines += self.directory.install_base(self.path, self.suffix, first=first, keep=keep)
@@ -62,7 +68,7 @@ class BackOff:
     def reset(self) -> None:
         self.failures = 0
 
-    def holds(self) -> bool:
+    def holds(self, *, is_urgent: bool = False) -> bool:
         """Whether rewrites must still wait. After each wait, one rewrite is allowed."""
         if self.failures < FAILURES_FREE:
             self._pause_s, self._until_s = 0, None
@@ -73,7 +79,7 @@ class BackOff:
                 return True
             self._until_s = None
             return False
-        self._pause_s = min(self._pause_s * 2 or _MINUTE_S, _LONGEST_S)
+        self._pause_s = min(self._pause_s * 2 or _MINUTE_S, _MINUTE_S if is_urgent else _LONGEST_S)
         self._until_s = now_s + self._pause_s
         self._warn(
             "Background AOF rewrite has repeatedly failed and triggered the limit, "

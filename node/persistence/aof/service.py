@@ -5,6 +5,9 @@ module performs the actions of those transitions.
 
 `rewrites` describes how a rewrite works. CONFIG SET appendonly yes starts one, to create the first base.
 
+So does a failed sync. The files may then have a hole, so nothing more is appended to them. They stay as they
+are until the new base replaces them, and writes are refused until then.
+
 Source: redis.conf's chapter on append-only mode; https://redis.io/docs/management/persistence/.
 """
 
@@ -80,6 +83,7 @@ class Aof:
         self.rewrites = RewriteFigures()
         self.back_off = BackOff(context.log.warning)
         self.scheduled = False
+        self._is_mending = False  # the first base that is due replaces files whose sync has failed
         self.base_bytes = 0
         self._origin = _new_version()  # the version when the writer's offset was 0
         context.config.on_change(directives.APPENDONLY, self._switch)
@@ -131,6 +135,11 @@ class Aof:
         """Whether the files would restore all data after a power failure, too."""
         config = self._config
         return config[directives.APPENDFSYNC] == "always" and not config[directives.NO_APPENDFSYNC_ON_REWRITE]
+
+    @property
+    def holds_replies(self) -> bool:
+        """Whether replies wait for syncs."""
+        return self.is_on and self._config[directives.APPENDFSYNC] == "always"
 
     @property
     def is_starting(self) -> bool:
@@ -190,10 +199,21 @@ class Aof:
     def tick(self) -> None:
         """Called by the cron."""
         self.writer.tick()
+        self._mend()
         job = self._bases.current
         if job is not None and job.snapshot.key_count - job.snapshot.keys_done > self._snapshots.key_count:
             self.restart_rewrite()  # after a flush: starting again is less work, and frees the old keys
         self.rewrite_if_due()
+
+    def _mend(self) -> None:
+        if not self.writer.sync_error or self._is_mending:
+            return
+        if self.state is AofState.OFF:
+            self.writer.sync_recovered()
+            return
+        self._log.warning("Writing the data to a new AOF, because the disk may have lost part of the old one")
+        self._is_mending = True
+        self._start_over()
 
     def rewrite_if_due(self) -> None:
         """Starts a scheduled or automatic rewrite, if one can start now."""
@@ -208,7 +228,7 @@ class Aof:
         config = self._config
         percentage = config[directives.AUTO_AOF_REWRITE_PERCENTAGE]
         if self.state is AofState.STARTING:
-            return not self.back_off.holds()
+            return not self.back_off.holds(is_urgent=True)
         if self.state is AofState.OFF or not percentage:
             return False
         if self.writer.size_bytes <= config[directives.AUTO_AOF_REWRITE_MIN_SIZE]:
@@ -255,11 +275,13 @@ class Aof:
         self.directory.open()
         self._bases.settle(self.directory.path)
         first = self.state is AofState.STARTING
-        if self.state is AofState.ON and (refusal := self.writer.write_out()):
+        if self.state is AofState.ON and (refusal := self.writer.write_out() or self.writer.sync_error):
             raise AofError(f"pending changes could not be written first: {refusal}")
         version = self.version  # before the new increment gets its first annotations
-        if self.state is AofState.ON:
-            self.writer.go_on_in(self.directory.new_increment("background rewrite"))
+        if self.state is AofState.ON and self.writer.syncs_each_write:
+            self.writer.go_on_in(*self.directory.unlisted_increment())
+        elif self.state is AofState.ON:  # a write is acknowledged as soon as it is in the file
+            self.writer.go_on_in(self.directory.new_increment("background rewrite"), None)
         elif first:
             self.writer.attach(self.directory.temporary_increment())
         as_rdb = self._config[directives.AOF_USE_RDB_PREAMBLE]
@@ -268,6 +290,7 @@ class Aof:
             path=self.directory.temporary_base(),
             suffix="rdb" if as_rdb else "aof",
             state=self.state,
+            increment=self.writer.appender.path if self.writer.appender else "",
             keeps_history=self._config[directives.AOF_DISABLE_AUTO_GC],
         )
         self._bases.current = job = FileJob(
@@ -282,6 +305,7 @@ class Aof:
         self._nursery.start_soon(self._end_rewrite, job, base)
 
     async def _end_rewrite(self, job: FileJob, base: NewBase) -> None:
+        await self.writer.wait_for_listing()
         failure = await job.write()
         if job.is_closed:
             return
@@ -303,6 +327,9 @@ class Aof:
         if self.state is AofState.ON:
             self.base_bytes = self.writer.size_bytes = base.size_bytes + self.writer.increment_bytes
         if first:
+            if self._is_mending and self.directory.is_synced:
+                self.writer.sync_recovered()
+            self._is_mending = False
             self.writer.notify_synced()
         for line in (*base.log_lines, "Background AOF rewrite finished successfully"):
             self._log.notice(line)
@@ -402,10 +429,13 @@ class Aof:
         self._abandon_rewrite()
         self._detach()
         self._pass(AofEvent.SWITCHED_OFF)
-        self.scheduled = False
+        self.scheduled = self._is_mending = False
+        self._mend()
         self.writer.notify_synced()
 
     def _abandon_rewrite(self) -> None:
+        if self.writer.is_listing:
+            self.writer.settle()
         if self.rewriting:
             self._log.notice("Cancelling the running AOF rewrite")
             self._bases.close_current()
@@ -418,11 +448,19 @@ class Aof:
             self.writer.drop_position()
             self.restart_rewrite()
             return
+        self._start_over()
+        self.writer.drop_position()  # the old files keep theirs
+
+    def _start_over(self) -> None:
         self._abandon_rewrite()
         self._detach()
-        self.writer.drop_position()  # the old files keep theirs
         self._pass(AofEvent.DATA_REPLACED)
         self.scheduled = True
+
+    def settle(self) -> None:
+        """Before the last turn: lets the replies go that wait for a sync."""
+        if self.holds_replies:
+            self.writer.settle()
 
     def close(self) -> None:
         """At exit: writes, syncs and closes all files."""

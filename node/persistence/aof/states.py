@@ -28,7 +28,7 @@ class AofEvent(Enum):
     SWITCHED_ON = "CONFIG SET appendonly yes"
     SWITCHED_OFF = "CONFIG SET appendonly no, or there was no starting"
     REWRITTEN = "a rewrite's base is in place"
-    DATA_REPLACED = "another data set took the place of the one that the files hold"
+    DATA_REPLACED = "another data set took the place of the one that the files hold, or their sync failed"
 
 
 NEXT: Mapping[AofState, Mapping[AofEvent, AofState]] = {

@@ -3,21 +3,17 @@
 The changes of a turn are buffered (`feed`) and written in one piece at its end (`flush`), before anything is
 sent to clients or replicas. appendfsync decides when they are *synced*, that is, safe from a power failure:
 
-- `always`: in the same turn, with one fsync for the whole turn, so nothing acknowledged can be lost. The
-  fsync blocks the event loop, as in redis-server: 0.13 ms on the disk measured here, against 0.21 in a
-  thread. On a disk error the node exits: the turn's changes cannot be undone, and nobody has seen them yet.
-- `everysec`: in a thread, once a second. Writes are postponed while the fsync is in progress, because the
-  kernel would block them; after two seconds they are made anyway (aof_delayed_fsync). A killed process
+- `always`: at once. One sync covers all that was written before it began. Replies and acknowledgements wait
+  for it (`node.replication.reply_queue`), but the event loop does not.
+- `everysec`: once a second. Writes are postponed while the fsync is in progress, because the kernel would
+  block them; after two seconds they are made anyway (aof_delayed_fsync). A killed process
   loses postponed writes. So the durable mode (min-replicas-to-acknowledge) never postpones, and a replica in
   any mode acknowledges only what it has written.
 - `no`: when the kernel decides.
 
-With the last two policies, a full or broken disk makes the node refuse clients' writes (MISCONF) until the
-pending data is written. That data stays buffered in order, and half a command is never left in the file.
-
-In a shard with a record, a failed write ends no node, whatever its role and policy. Nothing that the file
-lacks is confirmed or shown there, and equal disks fill up together. A failed fsync still does with `always`,
-because the kernel may have dropped the data.
+A full or broken disk ends no node. It refuses clients' writes (MISCONF) and confirms nothing that the file
+lacks. After a failed write, the pending data stays buffered in order until it can be written, and half a
+command is never left in the file. After a failed sync, `service` writes all data to new files.
 
 Source: redis.conf's chapter on append-only mode.
 """
@@ -28,6 +24,7 @@ import math
 import os
 import time
 from collections.abc import Callable
+from threading import Thread
 
 import trio
 
@@ -39,6 +36,7 @@ from node.dispatch.propagation import PropagationLog, Sink
 from node.persistence.aof.appender import Appender
 from node.persistence.aof.buffer import AofBuffer
 from node.persistence.aof.positions import EXIT_TAG, NO_POSITION, PREVIOUS_TAG, ShardPosition
+from node.persistence.aof.syncer import Syncer
 from node.persistence.snapshot import Snapshots
 
 SYNC_PERIOD_S = 1.0
@@ -46,15 +44,15 @@ POSTPONED_MAX_S = 2.0
 ERROR_LOG_PERIOD_S = 30.0
 SLOW_DISK_STALLS = 2  # one may be a hiccup
 SLOW_DISK_KEPT_S = 30.0
+STUCK_SYNC_S = 2.0
 
 
 class AofWriter(AofBuffer):
     """Writes changes to the current increment, if there is one.
 
-    `stream` is the replication stream, and `is_replica` asks replication for the node's role.
-
-    The `on_synced` callbacks run when more data has been synced, and when the AOF is switched off. The
-    cluster sets `has_record` while the shard's record is active.
+    `stream` is the replication stream. The `on_synced` callbacks run after each sync, even a failed one, and
+    when the AOF is switched off. `on_error` runs soon after `error` has come or gone. The cluster sets
+    `has_record` while the shard's record is active.
     """
 
     def __init__(
@@ -65,9 +63,8 @@ class AofWriter(AofBuffer):
         propagation: PropagationLog,
         faults: Faults,
         stream: Sink,
-        is_replica: Callable[[], bool],
     ) -> None:
-        super().__init__(context.clock, stream, context.policy, faults)
+        super().__init__(context.clock, stream, context.policy)
         self._config = context.config
         self._log = context.log
         self._server_state = context.server_state
@@ -76,23 +73,23 @@ class AofWriter(AofBuffer):
         self._loop = context.loop
         self._faults = faults
         self._stream = stream
-        self._is_replica = is_replica
+        self._policy = context.policy
+        self._timers = context.timers
         self._fsync = "everysec"
         self._may_postpone = False
         self._hinted: Appender | None = None
         self.has_record = False
-        self.blocked_ns = 0  # by the last fsync of `always`
         self.position_epoch = 0  # of the positions that are being written; 0: none are
         self.last_position: ShardPosition | None = None  # its offset is outdated meanwhile
-        # fsync in the thread
-        self._syncing = False
-        self._sync_wanted = trio.Event()
+        # Syncing
+        self._has_syncer = trio.Event()
         self.last_sync_s = -SYNC_PERIOD_S
         self._wanted_fed = 0  # a caller waits for a sync up to this position
         self._postponed_since_s: float | None = None
         self.delayed_fsync = 0
         # Errors
-        self._error_logged_s = self._reminded_s = -ERROR_LOG_PERIOD_S
+        self._error_logged_s = -ERROR_LOG_PERIOD_S
+        self.on_error: list[Callable[[], None]] = []
         followed = (
             directives.APPENDFSYNC,
             directives.NO_APPENDFSYNC_ON_REWRITE,
@@ -104,7 +101,7 @@ class AofWriter(AofBuffer):
         self._follow()
 
     def _follow(self) -> None:
-        self._fsync, self.blocked_ns = self._config[directives.APPENDFSYNC], 0
+        self._fsync = self._config[directives.APPENDFSYNC]
         self.stamps = self._config[directives.AOF_TIMESTAMP_ENABLED]
         is_durable = self._config[directives.MIN_REPLICAS_TO_ACKNOWLEDGE] > 0 or self.position_epoch > 0
         self._may_postpone = self._fsync == "everysec" and not is_durable
@@ -115,26 +112,12 @@ class AofWriter(AofBuffer):
 
     def _schedule(self) -> None:
         """Tells the buffer when it has to ask `postpone` and `sync_if_due`."""
-        self.postpones = self._syncing and self._may_postpone
+        self.postpones = self.syncing and self._may_postpone
         self.sync_due_s = {"always": 0.0, "everysec": self.last_sync_s + SYNC_PERIOD_S}.get(
             self._fsync, math.inf
         )
 
     # Writing
-
-    def cannot_persist(self) -> None:
-        """Exits or warns on a replica, which can neither refuse its primary's writes nor persist them."""
-        if not self._is_replica():
-            return
-        if not (self.has_record or self._config[directives.REPLICA_IGNORE_DISK_WRITE_ERRORS]):
-            self._log.die(
-                f"Replica was unable to write command to disk: {self.error}. Exiting, since "
-                "replica-ignore-disk-write-errors is no..."
-            )
-        now_s = time.monotonic()
-        if now_s - self._reminded_s >= ERROR_LOG_PERIOD_S:
-            self._reminded_s = now_s
-            self._log.warning("Replica is applying a command even though it is unable to write to disk.")
 
     def write_recovered(self) -> None:
         self._log.notice("AOF write error looks solved, Redis can write again.")
@@ -166,15 +149,14 @@ class AofWriter(AofBuffer):
             self._log.warning(f"Error writing to the AOF file: {failed}")
             if written:
                 self._log.warning(f"Could not remove {written} bytes written from the append-only file.")
-        if self._fsync == "always" and not self.has_record:
-            self._log.die(
-                "Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting..."
-            )
         self.write_error = failed
         self._update_state()
 
     def _update_state(self) -> None:
-        self._server_state.set(StateFlag.AOF_FAILED, bool(self.error))
+        if bool(self.error) != (StateFlag.AOF_FAILED in self._server_state):
+            self._server_state.set(StateFlag.AOF_FAILED, bool(self.error))
+            for callback in self.on_error:  # this may be a worker thread
+                self._timers.after(0, callback)
 
     @property
     def error(self) -> str:
@@ -235,78 +217,95 @@ class AofWriter(AofBuffer):
 
     # Syncing
 
-    def sync_if_due(self) -> None:
+    def sync_if_due(self) -> bool:
+        """Returns whether replies must wait for that sync."""
         if self._is_spared():
-            return
-        if self._fsync == "always":
-            self.sync_now()
-        elif self._fsync == "everysec" and time.monotonic() - self.last_sync_s >= SYNC_PERIOD_S:
+            return False
+        if self._fsync == "always" or (time.monotonic() >= self.sync_due_s and not self.syncing):
             self._sync_soon()
+        return self._fsync == "always"
 
     def _is_spared(self) -> bool:
         """Whether no-appendfsync-on-rewrite suspends syncs because a snapshot is running."""
         return self._config[directives.NO_APPENDFSYNC_ON_REWRITE] and bool(self._snapshots.kind)
 
-    def sync_now(self) -> None:
-        started_ns = time.monotonic_ns()
-        super().sync_now()
-        self.blocked_ns = time.monotonic_ns() - started_ns
-
-    def sync_failed(self, failed: OSError) -> None:
-        self._log.die(
-            "Can't persist AOF for fsync error when the AOF fsync policy is 'always': "
-            f"{failed.strerror}. Exiting..."
-        )
-
     def _sync_soon(self) -> None:
-        """Asks the thread to sync the written data, unless a sync is already in progress."""
-        if not self._syncing:
-            self._syncing = True
-            self.last_sync_s = time.monotonic()
-            self._schedule()
-            self._sync_wanted.set()
+        self.last_sync_s = time.monotonic()
+        self.sync_soon()
+        self._schedule()
+
+    def sync_ended(self) -> None:
+        """Not called while each write is synced."""
+        self._postponed_since_s = None
+        self._schedule()
+        self.flush()
+        if self.synced_fed < self._wanted_fed and not (self.error or self.syncing):
+            self._sync_soon()
+
+    def sync_failed(self, errno: int) -> None:
+        self.sync_error = os.strerror(errno)
+        self._log.warning(f"Fail to fsync the AOF file: {self.sync_error}")
+        self._update_state()
+
+    def sync_recovered(self) -> None:
+        """Call when nothing depends on the file whose sync has failed."""
+        assert self.syncer is not None
+        self._log.notice("AOF fsync error looks solved, Redis can write again.")
+        self.syncer.forget_error()
+        self.sync_error = ""
+        self._update_state()
+        self._sync_soon()
+
+    def settle(self) -> None:
+        """Blocks until the syncs that were asked for have ended."""
+        if self.syncer is not None:
+            self.syncer.settle()
+            self.readable()
+
+    @property
+    def is_listing(self) -> bool:
+        """Whether the thread has yet to add the current file to the manifest."""
+        return self.syncer is not None and any(list_it for _, list_it in tuple(self.syncer.retired))
+
+    async def wait_for_listing(self) -> None:
+        while self.is_listing:
+            synced = trio.Event()
+            self.on_synced.append(synced.set)
+            try:
+                await synced.wait()
+            finally:
+                self.on_synced.remove(synced.set)
 
     async def run(self) -> None:
-        """The task that syncs in a thread; runs until cancelled."""
-        while True:
-            await self._sync_wanted.wait()
-            self._sync_wanted = trio.Event()
-            retired, written = self.retired.copy(), (self.written_fed, self.written_offset)
-            self.retired.clear()
-            try:
-                await trio.to_thread.run_sync(_sync_all, self._faults.before_sync, self.appender, retired)
-                self.sync_error = ""
-                self.synced_up_to(*written)
-                self.notify_synced()
-            except OSError as error:
-                self._log.warning(f"Fail to fsync the AOF file: {error.strerror}")
-                self.sync_error = error.strerror or str(error)
-            self._syncing, self._postponed_since_s = False, None
-            self._schedule()
-            self._update_state()
-            self.flush()
-            if self.synced_fed < self._wanted_fed and not self.error:
-                self._sync_soon()
+        """The task that keeps the thread, from the first file on; runs until cancelled."""
+        await self._has_syncer.wait()
+        assert self.syncer is not None
+        Thread(target=self.syncer.run, name="aof sync", daemon=True).start()
+        self._loop.add(self.syncer.fileno(), self)
+        try:
+            await trio.sleep_forever()
+        finally:
+            self.syncer.stop()
+
+    def hung_up(self) -> None:
+        raise AssertionError("the thread's alarm is only ever readable")
+
+    writable = hung_up
 
     def tick(self) -> None:
         """Called by the cron."""
         if self.appender is not None:
             if self.buffer_bytes:
                 self.write()
-            elif self.synced_fed < self.written_fed:
+            elif self.synced_fed < self.written_fed and not self.syncing:
                 self.sync_if_due()
-        if self.retired:
-            self._sync_soon()
 
     def due_in_s(self) -> float:
         """Seconds until `tick` next has work to do."""
-        if self.retired:
+        if self.buffer_bytes or self.sync_error:
             return 0
-        if self.appender is not None:
-            if self.buffer_bytes:
-                return 0
-            if self._fsync == "everysec" and self.synced_fed < self.written_fed:
-                return self.last_sync_s + SYNC_PERIOD_S - time.monotonic()
+        if self._fsync == "everysec" and self.synced_fed < self.written_fed:
+            return self.last_sync_s + SYNC_PERIOD_S - time.monotonic()
         return math.inf
 
     # Queries
@@ -314,17 +313,14 @@ class AofWriter(AofBuffer):
     @property
     def has_slow_disk(self) -> bool:
         """Whether writes keep waiting long for the disk."""
+        if self.syncs_each_write and self.sync_age_s >= STUCK_SYNC_S:
+            return True
         return self.stalls >= SLOW_DISK_STALLS and time.monotonic() < self.last_stall_s + SLOW_DISK_KEPT_S
 
     @property
     def increment_bytes(self) -> int:
         """The size of the file that is written to."""
         return 0 if self.appender is None else self.appender.size
-
-    @property
-    def syncing(self) -> bool:
-        """Whether the thread syncs, or is about to."""
-        return self._syncing
 
     def hurry(self) -> None:
         """Syncs all fed changes as soon as possible, regardless of appendfsync: a caller is waiting."""
@@ -333,16 +329,21 @@ class AofWriter(AofBuffer):
             return
         self._wanted_fed = self.fed
         self.flush()
-        self._sync_soon()
+        if not self.syncing:
+            self._sync_soon()
 
     # Files
 
     def attach(self, appender: Appender) -> None:
         """Starts writing changes to this file; all earlier changes are safe in other files."""
+        if self.syncer is None:
+            self.syncer = Syncer(self._faults)
+            self.syncer.follow_faults()
+            self._faults.on_sync_delay.append(self.syncer.follow_faults)
+            self._has_syncer.set()
         self.appender = appender
         self.begin_file()
-        self.written_fed, self.written_offset = self.fed, self._stream.offset
-        self.synced_up_to(self.written_fed, self.written_offset)
+        self.skip_to_end()
         if self not in self._propagation.sinks:
             self._propagation.sinks.insert(0, self)  # before the stream: see `take`
             self._loop.writers.append(self)
@@ -354,47 +355,35 @@ class AofWriter(AofBuffer):
             self._propagation.sinks.remove(self)
             self._loop.writers.remove(self)
         self.drop_pending()
+        self.skip_to_end()
         self._update_state()
-        if self.appender is not None:
-            self.retired.append(self.appender)
-            self.appender = None
-            self._sync_soon()
+        self._retire()
 
-    def go_on_in(self, appender: Appender) -> None:
-        """Switches to this file for everything fed from now on."""
-        if self.appender is not None:
-            self.retired.append(self.appender)
-            if self.last_position is not None:
-                self.annotate(b"#%b%d\r\n" % (PREVIOUS_TAG, self.appender.size))
+    def go_on_in(self, appender: Appender, list_it: Callable[[], None] | None) -> None:
+        """Switches to this file for everything fed from now on.
+
+        If the manifest lacks it so far, the thread calls `list_it` between syncing the old file and the new.
+        """
+        if self.appender is not None and self.last_position is not None:
+            self.annotate(b"#%b%d\r\n" % (PREVIOUS_TAG, self.appender.size))
+        self._retire(list_it)
         self.appender = appender
         self.begin_file()
         self._write_position()
         self.mark()
-        self._sync_soon()
+
+    def _retire(self, then: Callable[[], None] | None = None) -> None:
+        if self.appender is not None and self.syncer is not None:
+            self.syncer.retire(self.appender, then)
+            self.appender = None
+            self._sync_soon()
 
     def close(self) -> None:
         """Writes, syncs and closes all files."""
-        if self.appender is None:
-            return
-        self.is_position_due = bool(self.position_epoch) and not self._is_replica()
-        self.write_out()
-        try:
-            _sync_all(self._faults.before_sync, self.appender, self.retired)
-        except OSError as error:
-            self._log.warning(f"Fail to fsync the AOF file: {error.strerror}")
-        self.appender.close()
-        self.appender = None
-        self.retired.clear()
-
-
-def _sync_all(before: Callable[[], None], current: Appender | None, retired: list[Appender]) -> None:
-    """Syncs all the files and closes the retired ones. Raises OSError."""
-    before()
-    try:
-        for appender in retired:
-            appender.sync()
-        if current is not None:
-            current.sync()
-    finally:
-        for appender in retired:
-            appender.close()
+        if self.appender is not None:
+            self.is_position_due = bool(self.position_epoch) and not self._policy.is_replica
+            self.write_out()
+            self._retire()
+        self.on_synced.clear()
+        self.on_error.clear()
+        self.settle()

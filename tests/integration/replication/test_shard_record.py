@@ -19,7 +19,7 @@ import pytest
 import redis
 
 from connections import redis_client
-from preloaded import SLOW_APPENDS, preloaded
+from preloaded import DISK, SLOW_APPENDS, preloaded
 from shoal.testing import Cluster, Error, Node, Server
 from waiting import wait_until
 
@@ -736,6 +736,18 @@ def test_a_primary_with_a_slow_disk_hands_over(new_shard: NewShard) -> None:
     primary, *replicas = shard.nodes
     primary.call("DEBUG", "FAULT", "SLOW-SYNC", 1100, FAULT_MS)
     wait_until(lambda: shard.write(*replicas, primary) is not primary)
+
+
+def test_a_primary_whose_sync_hangs_hands_over(
+    new_shard: NewShard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LD_PRELOAD", preloaded(DISK, tmp_path))
+    shard = new_shard()
+    primary, *replicas = shard.nodes
+    (primary.directory / "gate").touch()
+    with pytest.raises(Error, match="UNCONFIRMED"):
+        primary.call("SET", "k", 1)
+    shard.write(*replicas)
 
 
 def test_a_primary_whose_appends_block_hands_over(

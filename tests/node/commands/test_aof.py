@@ -18,7 +18,7 @@ from node.config.config import Config
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Node]:
-    """Its append-only file is synced in every turn."""
+    """Its append-only file is synced after every write, by `settle` in place of the thread."""
     config = Config()
     config.store(directives.DIR, str(tmp_path))
     config.store(directives.APPENDONLY, True)
@@ -30,11 +30,14 @@ def node(tmp_path: Path) -> Iterator[Node]:
     node.aof.close()
 
 
-def test_waitaof_waits_for_the_turns_end(client: Any) -> None:
+def test_waitaof_waits_for_the_sync(client: Any) -> None:
     assert client.call("WAITAOF", 1, 0, 0) == [1, 0], "nothing was written yet"
     client.transport.unread = b"SET a 1\r\nWAITAOF 1 0 0\r\n"
     client.node.loop.serve_input_of(client.server_side)
     assert client.server_side.blocked is not None
+    client.node.loop.end_turn()
+    assert client.transport.sent == b""
+    client.node.aof.settle()
     client.node.loop.end_turn()
     assert client.transport.sent == b"+OK\r\n*2\r\n:1\r\n:0\r\n"
 
@@ -42,7 +45,9 @@ def test_waitaof_waits_for_the_turns_end(client: Any) -> None:
 def test_waitaof_times_out_and_reports_what_there_is(client: Any) -> None:
     node = client.node
     client.call("SET", "a", "1")
+    node.aof.settle()
     node.loop.end_turn()
+    client.transport.sent = b""
     others = list(node.replication.primary.replicas.on_ack)
     assert client.raw("WAITAOF", 1, 1, 100) is None
     assert client.server_side.blocked is not None
@@ -88,6 +93,9 @@ def test_waitaof_counts_replicas_by_what_they_have_on_disk(client: Any, new_clie
     replica.raw("PSYNC", "?", "-1")
     finish_syncs(client.node)
     client.call("SET", "a", "1")
+    client.node.aof.settle()
+    client.node.loop.end_turn()
+    client.transport.sent = b""
     assert client.raw("WAITAOF", 0, 1, 0) is None
     client.node.loop.end_turn()
     assert b"GETACK" in replica.transport.sent

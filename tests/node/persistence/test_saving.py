@@ -50,7 +50,7 @@ class Bench:
             position=lambda: None,
             lineage=lambda _is_final: b"",
             is_replica=lambda: False,
-            has_record=lambda: False,
+            has_other_copy=lambda: False,
             is_data_dropped=lambda: False,
             die=pytest.fail,
         )

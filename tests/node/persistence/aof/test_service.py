@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import resource
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -18,25 +17,20 @@ import trio.testing
 from held_snapshots import occupy
 from node.app.node import Node
 from node.app.run import load_data
-from node.base.state import StateFlag
 from node.housekeeping.shutdown import ShutdownError
 from node.persistence.aof import writer
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.rewrites import BackOff
 from node.resp.encode import command
-from waiting import wait_until_async
 
 Written = Callable[[], list[list[bytes]]]
 
 
 class Disk:
-    """Stands between the node and the disk: counts syncs, and makes syncs and writes fail."""
+    """Stands between the node and the disk, and makes writes fail."""
 
-    def __init__(self, node: Node, patch: pytest.MonkeyPatch) -> None:
-        self.syncs = 0
-        self.sync_fails = False
-        self._node, self._sync = node, os.fdatasync
-        patch.setattr(os, "fdatasync", self.sync)
+    def __init__(self, node: Node) -> None:
+        self._node = node
 
     @contextmanager
     def replaced(self, other: int) -> Iterator[None]:
@@ -66,16 +60,10 @@ class Disk:
         finally:
             resource.setrlimit(resource.RLIMIT_FSIZE, before)
 
-    def sync(self, descriptor: int) -> None:
-        self.syncs += 1
-        if self.sync_fails:
-            raise OSError(errno.EIO, "Input/output error")
-        self._sync(descriptor)
-
 
 @pytest.fixture
-def disk(node: Node, monkeypatch: pytest.MonkeyPatch) -> Disk:
-    return Disk(node, monkeypatch)
+def disk(node: Node) -> Disk:
+    return Disk(node)
 
 
 @pytest.fixture
@@ -159,47 +147,31 @@ def test_without_an_aof_nothing_is_propagated(make_node: Callable[..., Node]) ->
 # What is synced
 
 
-def test_always_syncs_once_a_turn(client: Any, disk: Disk, written: Written) -> None:
-    _config(client, "appendfsync", "always")
-    assert client.feed(b"".join(b"SET k%d x\r\n" % number for number in range(100))) == b"+OK\r\n" * 100
-    assert len(written()) == 101
-    assert disk.syncs == 1
-    client.node.loop.end_turn()
-    assert disk.syncs == 1
-    assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
-
-
-def test_no_and_everysec_sync_nothing_in_the_turn(client: Any, disk: Disk) -> None:
+def test_only_always_holds_replies(client: Any) -> None:
     for policy in ("no", "everysec"):
         _config(client, "appendfsync", policy)
-        client.call("SET", "a", policy)
-        client.node.loop.end_turn()
-    assert disk.syncs == 0
+        assert client.call("SET", "a", policy) == b"OK"
+    _config(client, "appendfsync", "always")
+    assert client.feed(b"SET a 1\r\nCONFIG SET appendfsync always\r\n") == b""
+    client.node.aof.settle()
+    client.node.loop.end_turn()
+    assert client.transport.sent == b"+OK\r\n" * 2
 
 
-async def test_everysec_syncs_in_a_thread_once_a_second(
-    client: Any, disk: Disk, autojump_clock: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(writer.time, "monotonic", lambda: 1000.0)
-    aof = client.node.aof
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(aof.run)
-        client.call("SET", "a", "1")
-        client.node.loop.end_turn()
-        synced = trio.Event()
-        aof.writer.on_synced.append(synced.set)
-        await synced.wait()
-        assert disk.syncs == 1
-        aof.writer.on_synced.clear()
-        client.call("SET", "a", "2")
-        client.node.loop.end_turn()
-        assert not aof.writer.syncing, "the second is not over"
-        assert 0.5 < aof.writer.due_in_s() <= 1
-        nursery.cancel_scope.cancel()
+def test_everysec_syncs_once_a_second(client: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(writer.time, "monotonic", lambda: 0.5)
+    file = client.node.aof.writer
+    client.call("SET", "a", "1")
+    assert file.syncing
+    file.settle()
+    assert client.call("WAITAOF", 1, 0, 0) == [1, 0]
+    client.call("SET", "a", "2")
+    assert not file.syncing, "the second is not over"
+    assert file.due_in_s() == 1
 
 
 def test_a_write_waits_for_a_sync_for_two_seconds(
-    client: Any, disk: Disk, increment: Path, monkeypatch: pytest.MonkeyPatch
+    client: Any, increment: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = client.node
     now_s = [1000.0]
@@ -220,18 +192,18 @@ def test_a_write_waits_for_a_sync_for_two_seconds(
     assert node.aof.writer.delayed_fsync == 1
 
 
-def test_a_snapshot_may_have_the_disk(client: Any, disk: Disk) -> None:
+def test_a_snapshot_may_have_the_disk(client: Any) -> None:
     _config(client, "appendfsync", "always")
     _config(client, "no-appendfsync-on-rewrite", "yes")
     node = client.node
     occupy(node.snapshots, "rdb")
-    client.call("SET", "a", "1")
-    node.loop.end_turn()
-    assert disk.syncs == 0
+    assert client.call("SET", "a", "1") == b"OK"
+    assert not node.aof.writer.syncing
     node.snapshots.current.close()
-    client.call("SET", "a", "1")
+    assert client.raw("SET", "a", "1") is None
+    node.aof.settle()
     node.loop.end_turn()
-    assert disk.syncs == 1
+    assert client.transport.sent == b"+OK\r\n"
 
 
 # When the disk refuses
@@ -267,83 +239,6 @@ def test_what_cannot_be_taken_back_is_gone_on_from(client: Any, disk: Disk, incr
     assert 0 < len(first_part) < len(value)
     client.node.aof.tick()
     assert first_part + increment.read_bytes() == command([b"SELECT", b"0"]) + command([b"SET", b"a", value])
-
-
-class EndError(Exception):
-    """The process would have ended."""
-
-
-@pytest.fixture
-def deadly(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What would end the process raises EndError."""
-
-    def die(why: str) -> None:
-        raise EndError(why)
-
-    monkeypatch.setattr(node.log, "die", die)
-
-
-@pytest.mark.usefixtures("deadly")
-def test_a_replica_that_cannot_write_ends_unless_it_may_continue(client: Any, disk: Disk, capfd: Any) -> None:
-    """It has been told to keep what it cannot keep: replica-ignore-disk-write-errors."""
-    node = client.node
-    _config(client, "appendfsync", "no")
-    node.replication.follow("127.0.0.1", 1)
-    _config(client, "replica-ignore-disk-write-errors", "yes")
-    with disk.full():
-        for _ in range(2):
-            node.propagation.propagate(0, [b"SET", b"a", b"1"])
-            node.loop.end_turn()
-    assert (
-        capfd.readouterr().out.count("Replica is applying a command even though it is unable to write") == 1
-    )
-    with pytest.raises(EndError, match="Replica was unable to write command to disk"):
-        _config(client, "replica-ignore-disk-write-errors", "no")
-
-
-@pytest.mark.usefixtures("deadly")
-def test_what_cannot_be_synced_ends_a_replica_too(
-    client: Any, disk: Disk, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As in Valkey's writeCommandsDeniedByDiskError: with the next write of the primary."""
-    node = client.node
-    node.replication.follow("127.0.0.1", 1)
-    monkeypatch.setattr(node.aof.writer, "sync_error", "Input/output error")
-    node.loop.end_turn()
-    node.propagation.propagate(0, [b"SET", b"a", b"1"])
-    with pytest.raises(EndError, match="unable to write command to disk: Input/output error"):
-        node.loop.end_turn()
-
-
-@pytest.mark.usefixtures("deadly")
-@pytest.mark.parametrize("fault", ["write", "sync"])
-def test_with_always_the_node_ends(client: Any, disk: Disk, fault: str) -> None:
-    aof = client.node.aof
-    _config(client, "appendfsync", "always")
-    disk.sync_fails = fault == "sync"
-    with disk.full() if fault == "write" else nullcontext(), pytest.raises(EndError, match="'always'"):
-        client.call("SET", "a", "1")
-    assert not aof.is_safe(aof.writer.fed)
-    disk.sync_fails = False
-
-
-async def test_a_sync_that_fails_refuses_writes_until_one_succeeds(
-    client: Any, disk: Disk, autojump_clock: Any
-) -> None:
-    node = client.node
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(node.aof.run)
-        disk.sync_fails = True
-        client.call("SET", "a", "1")
-        node.loop.end_turn()
-        await wait_until_async(lambda: node.aof.writer.error, "the sync fails")
-        assert "Input/output error" in client.error("SET", "a", "1")
-        assert StateFlag.AOF_FAILED in node.server_state
-        disk.sync_fails = False
-        node.aof.writer.hurry()
-        await wait_until_async(lambda: not node.aof.writer.error, "the sync succeeds")
-        assert client.call("SET", "a", "1") == b"OK"
-        nursery.cancel_scope.cancel()
 
 
 # Rewrites
