@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # One image, both programs: shoal-node and ctl.  docker build -f deploy/Dockerfile -t shoal .
 
-ARG PYTHON=3.11-slim-bookworm
+ARG PYTHON=3.14-slim-bookworm
 
 FROM python:${PYTHON} AS builder
 # A compiler for the extension modules. Without it the build would download one, which is slower.
@@ -33,7 +33,7 @@ RUN groupadd --system --gid 999 shoal \
  && useradd --system --uid 999 --gid shoal --home-dir /data --shell /usr/sbin/nologin shoal \
  && install --directory --owner shoal --group shoal --mode 0750 /data
 # The base image has no bytecode, and its user cannot write any: every health check would compile what it imports.
-RUN python -m compileall -q -x '/(site-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
+RUN python -m compileall -q -x '/(site-packages|tests?|idlelib|tkinter|turtledemo)/' \
       "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 COPY --from=builder /usr/bin/rclone /usr/bin/
 COPY --from=builder /usr/share/doc/rclone/copyright /usr/share/doc/rclone/

@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: python:3.11-bookworm  # .ci/run installs Debian's packages, as root
+      image: python:3.14-bookworm  # .ci/run installs Debian's packages, as root
       # Tests create namespaces and mounts, and wait for orphaned processes to end. Chromium needs shared memory.
       options: --privileged --init --shm-size 2g
     steps:

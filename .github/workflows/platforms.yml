@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 45
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --privileged --init  # tests create namespaces and mounts, and wait for orphaned processes to end
     steps:
       - uses: actions/checkout@v6

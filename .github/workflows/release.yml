@@ -37,7 +37,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v6
@@ -56,7 +56,7 @@ jobs:
     needs: version
     strategy:
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+        python: ["3.14", "3.15"]
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45

@@ -32,8 +32,6 @@ YOUNG_OBJECTS = 5000
 YOUNG_ROUNDS = 5
 
 _ANNOTATIONS_UNUSED = ("node.", "gossip.", "trio.")  # a user's module may read its own
-# They cost little before 3.14. And 3.11 may collect while its C code converts them, and would then crash.
-_DROPS_ANNOTATIONS = sys.version_info >= (3, 14)
 
 
 def weakly(method: Callable[P, T]) -> Callable[P, T]:
@@ -52,8 +50,8 @@ def weakly(method: Callable[P, T]) -> Callable[P, T]:
 def compact_start() -> Iterator[None]:
     """Frees what imports leave behind while they run, so that the next ones reuse its memory.
 
-    That is their garbage, and the annotations of functions, which take megabytes in Python 3.14. All other
-    objects stay, so they are frozen after their first collection.
+    That is their garbage, and the annotations of functions, which take megabytes. All other objects stay,
+    so they are frozen after their first collection.
     """
     gc.callbacks.append(_freeze_survivors)
     try:
@@ -65,7 +63,7 @@ def compact_start() -> Iterator[None]:
 
 def _freeze_survivors(phase: str, _info: dict[str, int]) -> None:
     if phase == "stop":
-        for each in gc.get_objects() if _DROPS_ANNOTATIONS else ():
+        for each in gc.get_objects():
             if type(each) is FunctionType and str(each.__module__).startswith(_ANNOTATIONS_UNUSED):
                 del each.__annotations__
         gc.freeze()

@@ -25,7 +25,7 @@ CTL = "from ctl.cli import cli; cli({!r}, standalone_mode=False)"
 NODE_WITHOUT = """
     asyncio click ctl difflib email h11 http multiprocessing prometheus_client psutil rich
     unittest gossip.sentinel gossip.testing node.persistence.aof.check node.persistence.check_rdb
-    node.sentinel node.net.worker_loops snowballstemmer
+    node.sentinel node.net.worker_loops Stemmer
 """
 CLUSTER_ONLY = """
     gossip.core gossip.member gossip.messages node.cluster.service node.slot_migration.target

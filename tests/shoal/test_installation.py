@@ -27,13 +27,13 @@ DEADLINE_S = 1200.0  # a machine may be shared by many
 INSTALL = (ROOT / "tools/build/install", "--no-compile")
 CONSTRAINTS = ("--constraint", ROOT / "constraints.txt")
 SO = sysconfig.get_config_var("EXT_SUFFIX")
-PACKAGES = ("celery==5.7.0", "django==5.2.20", "redis", "rq==3.1.0")
-NODE_PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0", "redis@6.4.0")
+PACKAGES = ("celery==5.7.0", "django==6.1.4", "redis", "rq==3.1.0")
+NODE_PACKAGES = ("bullmq@6.9.14", "ioredis@6.2.0", "redis@6.4.0")
 IOVALKEY = "iovalkey@0.4.0"
 SEARCH_PACKAGES = {  # by file of scenarios; they need different releases of RedisVL
     "search_scenarios.py": (
-        "redisvl==0.30.0", "redis==8.2.1", "redis-om==1.2.0", "langchain-core==1.9.6",
-        "langchain-redis==0.2.6", "langgraph==1.3.6", "langgraph-checkpoint==4.4.2",
+        "redisvl==0.30.0", "redis==8.2.1", "redis-om==1.2.0", "langchain-core==1.9.9",
+        "langchain-redis==0.2.6", "langgraph==1.3.7", "langgraph-checkpoint==4.4.2",
         "langgraph-checkpoint-redis==0.5.2",
     ),
     "llama_index_scenarios.py": (
@@ -280,5 +280,6 @@ def test_search_libraries_do_their_jobs(scenarios: str, wheel: Path, tmp_path: P
     project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
     venv.create(tmp_path / "venv", symlinks=True)
     python, packages = tmp_path / "venv/bin/python", ("pytest", *SEARCH_PACKAGES[scenarios])
-    run(python, *INSTALL, wheel, *packages, cwd=project)
+    # The adapters of LangChain and LlamaIndex declare no Python after 3.13.
+    run(python, *INSTALL, "--ignore-requires-python", wheel, *packages, cwd=project)
     assert "skipped" not in run(python, "-m", "pytest", scenarios, cwd=project)

@@ -190,7 +190,7 @@ def test_an_index_that_does_not_answer_is_not_blamed_on_a_version(
 @pytest.mark.parametrize(
     ("disguise", "reason"),
     [
-        ("sys.version_info = (3, 10, 0)", "is too old for Shoal"),
+        ("sys.version_info = (3, 13, 0)", "is too old for Shoal"),
         ("platform.python_implementation = lambda: 'PyPy'", "Shoal cannot run on PyPy"),
         ("sysconfig.get_config_vars()['Py_GIL_DISABLED'] = 1", "this Python is a free-threaded build"),
     ],
@@ -199,7 +199,7 @@ def test_an_index_that_does_not_answer_is_not_blamed_on_a_version(
 def test_make_and_pip_refuse_an_unsuitable_python(project: Project, disguise: str, reason: str) -> None:
     (project.folder / "sitecustomize.py").write_text(f"import platform, sys, sysconfig\n{disguise}")
     sentence = project.refusal(PYTHONPATH=".")
-    assert f"{reason}; use CPython 3.11 to 3.15 " in sentence
+    assert f"{reason}; use CPython 3.14 or 3.15 " in sentence
     assert not (project.folder / ".venv").exists(), "the next attempt would keep its Python"
     ended = project.run(sys.executable, ROOT / "setup.py", "--version", PYTHONPATH=".")
     assert (ended.returncode, ended.stderr.strip()) == (1, sentence)
@@ -215,11 +215,3 @@ def test_the_metadata_names_the_tested_pythons() -> None:
     assert list(filter(None, classified)) == minors
     assert STATED["project"]["requires-python"] == f">=3.{minors[0]}"
     assert STATED["tool"]["cibuildwheel"]["build"] == f"cp3{{{','.join(minors)}}}-manylinux_*"
-
-
-def test_python_3_15_gets_dependencies_that_can_be_installed() -> None:
-    needs = {need.name: need for need in map(Requirement, STATED["project"]["dependencies"])}
-    assert "2.9" in needs["lupa"].specifier, "the first with a wheel"
-    marker = needs["PyStemmer"].marker
-    assert marker is not None
-    assert [marker.evaluate({"python_version": version}) for version in ("3.14", "3.15")] == [True, False]

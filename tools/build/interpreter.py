@@ -10,7 +10,7 @@ import sysconfig
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-OLDEST = (3, 11)
+OLDEST = (3, 14)
 NEWEST_TESTED = (3, 15)
 # Classes, generators and tracebacks use most of the interpreter's private parts.
 PROBE = """
@@ -26,7 +26,7 @@ assert list(Probe().numbers()) == [1]
 
 
 def _refuse(reason: str) -> None:
-    versions = "{}.{} to {}.{}".format(*OLDEST, *NEWEST_TESTED)
+    versions = "{}.{} or {}.{}".format(*OLDEST, *NEWEST_TESTED)
     sys.exit(f"error: {reason}; use CPython {versions} (make clean; make up PYTHON=/path/to/python3)")
 
 

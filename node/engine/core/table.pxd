@@ -6,16 +6,8 @@ from node.engine.core.memory cimport Progress, prefetch
 from node.engine.core.records cimport free_record
 
 
-cdef extern from *:
-    """
-    #if PY_VERSION_HEX >= 0x030E0000
-    #define shoal_hash(data, size) Py_HashBuffer(data, size)
-    #else
-    PyAPI_FUNC(Py_hash_t) _Py_HashBytes(const void *, Py_ssize_t);
-    #define shoal_hash(data, size) _Py_HashBytes(data, size)
-    #endif
-    """
-    Py_hash_t shoal_hash(const void* data, Py_ssize_t size) nogil
+cdef extern from "Python.h":
+    Py_hash_t Py_HashBuffer(const void* data, Py_ssize_t size) nogil
 
 
 cdef enum:
@@ -53,7 +45,7 @@ cdef struct Preserver:  # a table's link to a running snapshot (node.engine.keys
 
 cdef inline uint64_t hash_of(const char* key, size_t size) noexcept nogil:
     """What Python's `hash` says of the same bytes: keyed, so that nobody can choose keys that collide."""
-    return <uint64_t> shoal_hash(key, <Py_ssize_t> size)
+    return <uint64_t> Py_HashBuffer(key, <Py_ssize_t> size)
 
 
 cdef inline char* record_at(const uint64_t* entry) noexcept nogil:

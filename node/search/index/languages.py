@@ -1,8 +1,4 @@
-"""Stemming, by Snowball's algorithms.
-
-snowballstemmer uses the C code of PyStemmer where that is installed, and otherwise its own Python code. Both
-are generated from the same definitions. The Python code takes 3 MiB, so only a node that needs it imports it.
-"""
+"""Stemming, by Snowball's algorithms. Only a node that needs them imports them."""
 
 from __future__ import annotations
 
@@ -14,16 +10,16 @@ from node.base.errors import CommandError
 
 _WORD_BYTES_MAX = 128
 
-if find_spec("snowballstemmer") is None:  # stops the start, not the first index
-    raise ImportError("No module named 'snowballstemmer'")
+if find_spec("Stemmer") is None:  # stops the start, not the first index
+    raise ImportError("No module named 'Stemmer'")
 
 
 @cache
 def language_numbers() -> dict[str, int]:
     """The languages that we offer, numbered from 1."""
-    import snowballstemmer
+    import Stemmer
 
-    return {name: number for number, name in enumerate(snowballstemmer.algorithms(), 1)}
+    return {name: number for number, name in enumerate(Stemmer.algorithms(), 1)}
 
 
 def language_named(name: bytes) -> str:
@@ -39,11 +35,9 @@ def language_named(name: bytes) -> str:
 @cache
 def stemmer_of(language: str) -> Callable[[bytes], bytes]:
     """Takes a folded word. One that is very long or not UTF-8 is its own stem."""
-    import snowballstemmer
+    import Stemmer
 
-    stemmer = snowballstemmer.stemmer(language)
-    stemmer.maxCacheSize = 0  # PyStemmer's cache is of no use: an index stems each word once
-    stem_word = stemmer.stemWord
+    stem_word = Stemmer.Stemmer(language, maxCacheSize=0).stemWord  # an index stems each word once
 
     def stem(word: bytes) -> bytes:
         if len(word) > _WORD_BYTES_MAX:

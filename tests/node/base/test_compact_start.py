@@ -21,5 +21,4 @@ with compact_start():
 
 
 def test_a_collection_may_interrupt_the_reading_of_annotations() -> None:
-    """Python 3.11 allocates when it first reads annotations, as `classmethod` does."""
     assert subprocess.run([sys.executable, "-c", DEFINITIONS], check=False).returncode == 0

@@ -64,9 +64,9 @@ def test_a_missing_module(damage: Callable[[Path], None], name: str, reason: str
         ("lua51.__file__ = _xxhash.__file__", "lupa does not export lua_gettop"),
         ("_xxhash.__file__ = lua51.__file__", "xxhash does not export XXH3_64bits"),
         ("import lz4.block; lz4.block._block.__file__ = lua51.__file__", "with PYLZ4_USE_SYSTEM_LZ4=0"),
-        ("import sys; sys.modules['snowballstemmer'] = None", "No module named 'snowballstemmer'"),
+        ("import sys; sys.modules['Stemmer'] = None", "No module named 'Stemmer'"),
     ],
-    ids=["trio", "lupa", "xxhash", "lz4", "snowballstemmer"],
+    ids=["trio", "lupa", "xxhash", "lz4", "Stemmer"],
 )
 def test_a_dependency_that_is_missing_or_lacks_a_private_part(
     damage: str, reason: str, tmp_path: Path

@@ -1,12 +1,8 @@
-"""Stems are the same where PyStemmer is not installed."""
+"""Nodes of different releases must agree on stems."""
 
 from __future__ import annotations
 
-import runpy
-import sys
-from unittest.mock import patch
-
-from node.search.index import languages
+from node.search.index.languages import language_numbers, stemmer_of
 
 # A language, then words, each with its stem by PyStemmer 3.1.0. Most are from Snowball's test vocabularies.
 RECORDED = """
@@ -49,12 +45,9 @@ yiddish שװינדל שװינד אַרכיװן ארכיװ
 """
 
 
-@patch.dict(sys.modules, Stemmer=None)
-def test_every_language_has_the_same_stems_without_pystemmer() -> None:
-    sys.modules.pop("snowballstemmer", None)
-    module = runpy.run_path(languages.__file__)
+def test_every_language_has_the_recorded_stems() -> None:
     rows = [line.split() for line in RECORDED.strip().splitlines()]
-    assert list(module["language_numbers"]()) == [language for language, *_ in rows]
+    assert list(language_numbers()) == [language for language, *_ in rows]
     for language, *words in rows:
-        stem = module["stemmer_of"](language)
+        stem = stemmer_of(language)
         assert [stem(word.encode()).decode() for word in words[::2]] == words[1::2], language
