@@ -91,6 +91,17 @@ async def load_data(services: Services) -> None:
         replication.follower.defend_files(loaded)
 
 
+async def _catch_up(services: Services) -> None:
+    """Fetches the cluster's users and settings. Raises CannotStartError."""
+    if services.settings is not None:
+        from node.shared_settings.peers import LockedOutError
+
+        try:
+            await services.settings.peers.catch_up()
+        except LockedOutError as error:
+            raise CannotStartError(str(error)) from None
+
+
 def _tell_cluster(services: Services, cluster: Cluster, loaded: DataPosition) -> None:
     slots = SlotSet(
         slot for database in services.databases if database.count for slot, _ in database.slots.filled()
@@ -152,8 +163,7 @@ class NodeRunner:
             pid_file.write()
             banner.say_mode(log, config, services.identity)
             banner.say_warnings(log, config)
-            if services.settings is not None:
-                await services.settings.peers.catch_up()
+            await _catch_up(services)
             services.server.listen()
             bus_listeners = self._bus_listeners()
             metrics_server = self._metrics_server()
@@ -222,12 +232,11 @@ class NodeRunner:
         services = self._services
         try:
             await load_data(services)
-        except (AofError, LoadError) as error:
+            await _catch_up(services)  # the load may have been long
+        except (AofError, CannotStartError, LoadError) as error:
             self._failed = CannotStartError(str(error))
             nursery.cancel_scope.cancel()
             return
-        if services.settings is not None:
-            await services.settings.peers.catch_up()  # the load may have been long
         if (primary := services.config[directives.REPLICAOF]) is not None:
             services.replication.follow(*primary)
         nursery.start_soon(services.moving.run)

@@ -33,6 +33,7 @@ from node.resp.stream import BufferedStream
 COMMAND = b"_MEMBER"
 ANY_ADDRESS = b"*"
 """For CLUSTER MEET, since an operator may give any address that leads to the node."""
+_NO_COMMON_SECRET = "the nodes share neither the cluster's key nor an administrator's password"
 
 Call = Callable[[bytes], Awaitable[bytes]]
 """Sends a request, and returns the first line of its reply."""
@@ -44,6 +45,10 @@ class UnprovenError(Exception):
 
 class CannotProveError(UnprovenError):
     """The other node is Redis, Valkey or 0.14."""
+
+
+class NoCommonSecretError(UnprovenError):
+    """A member that has a key has accepted none of our proofs."""
 
 
 class Proven(NamedTuple):
@@ -73,10 +78,11 @@ def _proven(node_id: bytes, secret: bytes, context: list[bytes]) -> Proven:
     return Proven(node_id.decode("latin-1"), b"" if secret == NOTHING else _mac(secret, b"link", context))
 
 
-def _refusal(line: bytes) -> UnprovenError:
+def _refusal(line: bytes, *, has_key: bool = False) -> UnprovenError:
     if line.startswith(b"-ERR unknown command"):
         return CannotProveError("it is Redis, Valkey or an earlier release")
-    return UnprovenError(ascii(line[1:300].decode("latin-1"))[1:-1])
+    text = ascii(line[1:300].decode("latin-1"))[1:-1]
+    return (NoCommonSecretError if has_key and _NO_COMMON_SECRET in text else UnprovenError)(text)
 
 
 class Proofs:
@@ -108,17 +114,19 @@ class Proofs:
             for secret in tried:
                 if hmac.compare_digest(line, b"+" + _proof(secret, b"listener", context)):
                     return _proven(words[0], secret, context)
-            raise UnprovenError("its proof is wrong") if line.startswith(b"+") else _refusal(line)
+            if line.startswith(b"+"):
+                raise UnprovenError("its proof is wrong")
+            raise _refusal(line, has_key=len(words) > 2)
 
         return b" ".join([*context[2:], *[_proof(each, b"dialler", context) for each in tried]]), confirm
 
     async def prove(self, call: Call, ip: str, port: int, node_id: str) -> Proven:
         """Logs in on a member's client port. Raises UnprovenError."""
-        line, confirm = self.answer(await call(command([COMMAND])), ip, address_of(ip, port))
-        proven = confirm(await call(command([COMMAND, line])))
-        if proven.node_id != node_id:
-            raise UnprovenError(f"it is node {proven.node_id}, not {node_id}")
-        return proven
+        challenge = await call(command([COMMAND]))
+        line, confirm = self.answer(challenge, ip, address_of(ip, port))
+        if (other := challenge[1:].split()[0].decode("latin-1")) != node_id:
+            raise UnprovenError(f"it is node {other[:40]!a}, not {node_id}")
+        return confirm(await call(command([COMMAND, line])))
 
     async def log_in(self, call: Call, ip: str, port: int, node_id: str) -> bool:
         """Like `prove`, but False if the member is admitted without a proof. Then log in as for Redis."""
@@ -148,7 +156,7 @@ class Proofs:
                         "Behind NAT, set cluster-announce-ip and the announced ports"
                     )
                 return _proven(words[0], secret, context), b"+" + _proof(secret, b"listener", context)
-        raise UnprovenError("the nodes share neither the cluster's key nor an administrator's password")
+        raise UnprovenError(_NO_COMMON_SECRET)
 
     def _is_own(self, address: bytes, local_ip: str, local_port: int) -> bool:
         own = self._core.settings

@@ -20,7 +20,7 @@ from gossip.member import Member
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.lines import LINK_NAME
-from node.cluster.proofs import CannotProveError, Proven, UnprovenError, calling
+from node.cluster.proofs import CannotProveError, NoCommonSecretError, Proven, UnprovenError, calling
 from node.cluster.service import Cluster
 from node.config.table import BIND_SOURCE_ADDR
 from node.context import NodeContext
@@ -49,6 +49,10 @@ class StrangerError(ExchangeError):
 
 class UnsupportedError(ExchangeError):
     """The node is Redis, Valkey or 0.14."""
+
+
+class RefusedError(ExchangeError):
+    """The node has the cluster's key, and no secret in common with this one."""
 
 
 class Standing(IntEnum):
@@ -207,10 +211,12 @@ class Exchange:
             raise NoAnswerError(error.reason) from None
         except trio.TooSlowError:
             raise NoAnswerError(f"no answer within {REPLY_TIMEOUT_S:g} s") from None
+        except CannotProveError as error:
+            raise UnsupportedError(error) from None
+        except NoCommonSecretError as error:
+            raise RefusedError(error) from None
         except UnprovenError as error:
-            raise (UnsupportedError if isinstance(error, CannotProveError) else ExchangeError)(
-                error
-            ) from None
+            raise ExchangeError(error) from None
 
     def serve(self, client: Client, text: bytes) -> bytes:
         """Answers one request. Raises CommandError."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from functools import partial
 from typing import NamedTuple
 
@@ -20,7 +20,14 @@ from gossip.member import Member
 from node.cluster.notes import Greetings, Notes, Round
 from node.cluster.service import Cluster
 from node.context import NodeContext
-from node.shared_settings.exchange import Exchange, ExchangeError, NoAnswerError, Standing, StrangerError
+from node.shared_settings.exchange import (
+    Exchange,
+    ExchangeError,
+    NoAnswerError,
+    RefusedError,
+    Standing,
+    StrangerError,
+)
 from node.shared_settings.local import LocalSettings
 
 START_TIMEOUT_S = 1.0
@@ -32,6 +39,10 @@ JOIN_TIMEOUT_MS, JOIN_PAUSE_MS = 1000, 25
 _GREETING, _ANSWER = b"?", b"!"
 _STANDINGS = {b"%d" % each: each for each in Standing}
 _OPEN, _CLOSED = b"open", b"closed"
+
+
+class LockedOutError(Exception):
+    """This node cannot learn the cluster's users, and its own may have been revoked."""
 
 
 class _Heard(NamedTuple):
@@ -85,22 +96,33 @@ class Peers:
     # Before the node serves
 
     async def catch_up(self) -> None:
-        """Merges with the first member that answers, unless that has just been tried."""
+        """Merges with the first member that answers, unless it has just tried. Raises LockedOutError."""
         if time.monotonic() < self._caught_up_s + FRESH_S:
             return
         members = self._cluster.core.state.others()
         random.shuffle(members)
+        has_merged = was_refused = False
 
         async def ask() -> None:
+            nonlocal has_merged, was_refused
             while members:
-                with suppress(ExchangeError):
+                try:
                     await self._equalize(members.pop())
+                except ExchangeError as error:
+                    was_refused |= isinstance(error, RefusedError)
+                else:
+                    has_merged = True
                     asking.cancel_scope.cancel()
 
         with trio.move_on_after(START_TIMEOUT_S):
             async with trio.open_nursery() as asking:
                 for _ in members[:START_ASKS]:
                     asking.start_soon(ask)
+        if was_refused and not (has_merged or self._keyring.keys):
+            raise LockedOutError(
+                "This node has neither the key of its cluster nor the present password of an administrator, "
+                "so it cannot fetch the users. Put that password into its configuration, and start it again."
+            )
         self._caught_up_s = time.monotonic()
 
     def _follow_owners(self) -> None:

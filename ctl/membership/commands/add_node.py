@@ -15,7 +15,7 @@ from ctl.core.commands.common import Verb, maxmemory_option
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.gather import view_of
 from ctl.core.execute.read.inspection import inspection_of
-from ctl.core.execute.read.sharing import require_admitted
+from ctl.core.execute.read.sharing import require_admitted, require_login
 from ctl.core.plan.engines import INSTALLED, UPGRADE_FIRST, check_compatible, uses_key
 from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.errors import UsageError
@@ -76,7 +76,9 @@ def command(
             at = Address(opts.where.local.host, next_port(opts.where.local))
         else:
             [at] = await resolve([where])
-            view = await view_of(fleet, at)
+            view = await view_of(
+                fleet, at, login_hint="Start it with the same user and password as the members."
+            )
             if (member := snapshot.member(view.myself.node_id)) is not None:
                 _require_joined(snapshot, view)
                 check_role(snapshot, member, replica_of, replica=replica)
@@ -104,6 +106,8 @@ def command(
             await require_admitted(
                 fleet, [view] if uses_key(server_name(view.info)) else snapshot.views, servers
             )
+            if primary is not None and primary.view is not None:
+                await require_login(fleet, view, primary.view.address)
         elif opts.where.local and not all(map(uses_key, servers)) and would_require_key(opts.where.local):
             raise PlanError("a new node has a password, and refuses members without the key", UPGRADE_FIRST)
         if view is not None and view.unsharded != snapshot.unsharded:

@@ -388,11 +388,13 @@ def reply_text(reply: Reply) -> str:
     return reply.decode(errors="replace")
 
 
-async def view_of(fleet: Fleet, address: Address) -> NodeView:
+async def view_of(fleet: Fleet, address: Address, *, login_hint: str = "") -> NodeView:
     """The view of a node that need not be a member yet. Raises CtlError."""
     try:
         return await ask(fleet, address)
     except ReplyError as error:
+        if login_hint and (error.code in ("NOAUTH", "WRONGPASS") or NO_PASSWORD in error.text):
+            raise CtlError(f"{address} does not accept the cluster's login", login_hint) from error
         raise refused(address, "CLUSTER NODES", error) from error
     except LinkError as error:
         raise UnreachableError(str(error), "Start it first.") from error

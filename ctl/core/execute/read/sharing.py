@@ -152,3 +152,14 @@ async def require_admitted(fleet: Fleet, nodes: Iterable[NodeView], servers: Col
             )
         if lacks_login:
             raise PlanError(f"{node} has no masterauth, which it needs beside {other}", hint)
+
+
+async def require_login(fleet: Fleet, newcomer: NodeView, primary: Address) -> None:
+    """Raises PlanError if a node without the key lacks the masterauth that its future shard uses."""
+    if not uses_key(server_name(newcomer.info)):
+        own, theirs = [await readable_settings(fleet, at, "masterauth") for at in (newcomer.address, primary)]
+        if own == {"masterauth": ""} and theirs.get("masterauth"):
+            raise PlanError(
+                f"{newcomer.address} has no masterauth, which it needs to replicate",
+                "Start it with the same masterauth as the members.",
+            )

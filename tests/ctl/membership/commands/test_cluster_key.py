@@ -68,6 +68,32 @@ def test_a_node_gets_the_key_and_keeps_users_and_settings_without_a_file(
     assert shared >= {"app", "timeout", "min-replicas-to-acknowledge"}
 
 
+def test_a_new_node_with_another_password_is_named(ctl: Any, create: Create, start: Start) -> None:
+    create(1, 0, "--password", "other")
+    said = ctl("add-node", f"127.0.0.1:{start()}", "--replica", "--yes", status=1)
+    assert "Start it with the same user and password as the members" in " ".join(said.split())
+
+
+def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(ctl: Any, create: Create) -> None:
+    port = create(2, 1, "--password", PASSWORD)
+    home = ctl.directory / str(port + 1)
+    conf = (home / "node.conf").read_text()
+    ctl("rotate-password", "--new-password-file", "-", "--quiet-for", "0", "--yes", typed="present")
+    ctl("stop", str(port + 1))
+    (home / "nodes.conf.settings").unlink()
+    (home / "node.conf").write_text(conf)
+    ended = subprocess.run(
+        [*OWN_SERVER, home / "node.conf", "--logfile", ""], capture_output=True, timeout=60
+    )
+    assert ended.returncode == 1
+    assert b"Put that password into its configuration" in ended.stdout
+    assert b"Server initialized" not in ended.stdout
+
+    (home / "node.conf").write_text(conf.replace(PASSWORD, "present"))
+    ctl("start")
+    ctl("check", "--fail-on", "error")
+
+
 def test_shoal_nodes_need_no_masterauth(ctl: Any, create: Create) -> None:
     port = create(2, 1, "--password", PASSWORD)
     ctl("add-node", "--replica", "--yes")
@@ -90,6 +116,8 @@ def test_redis_joins_only_after_the_command_that_ctl_names(ctl: Any, create: Cre
         f"ctl cluster set-config {BUS_PROTECTION} yes",
     )
     ctl(*ALLOW_MIXING.split()[2:], "--yes", typed=PASSWORD)
+    without_login = f"127.0.0.1:{start(server=(program(REDIS),))}"
+    assert "same masterauth" in ctl("add-node", without_login, "--replica", "--yes", status=1)
     ctl(*add)
     assert send(new, "DBSIZE") == send(port, "DBSIZE") == 1
     assert [each["severity"] for each in bus_findings(ctl)] == ["info"]
