@@ -16,12 +16,11 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TypeAlias
 
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from gossip.slots import SlotSet
 
-Value: TypeAlias = "bytes | int | Exception | Sequence[Value] | None"
+type Value = bytes | int | Exception | Sequence[Value] | None
 
 ENDED_STATES = ("success", "failed", "cancelled", "canceled")
 DIGEST_LENGTH = 12

@@ -14,11 +14,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import ip_address
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 ID_LENGTH_MIN = 4
-
-Node = TypeVar("Node")
 
 
 class ResolvedNames(str):
@@ -54,7 +52,7 @@ def host_to_resolve(name: str) -> str:
     return host if port and not _ip(host) else ""
 
 
-def matching(name: str, nodes: Iterable[Node], identity_of: Callable[[Node], Identity]) -> list[Node]:
+def matching[Node](name: str, nodes: Iterable[Node], identity_of: Callable[[Node], Identity]) -> list[Node]:
     """The nodes that `name` means. More than one make it ambiguous."""
     ranked = [(rule, node) for node in nodes if (rule := _rule(name, identity_of(node)))]
     first = min((rule for rule, _ in ranked), default=0)

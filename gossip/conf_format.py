@@ -58,7 +58,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from ipaddress import ip_address
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from gossip.errors import NodesConfError
@@ -120,7 +120,6 @@ _OWN_VARS = (
 )
 _EPOCHS = {"currentepoch": "currentEpoch", "lastvoteepoch": "lastVoteEpoch"}
 
-T = TypeVar("T")
 
 _slot_change = re.compile(r"([0-9]{1,5}):([^:]*):([^:]*):([^:]*)").fullmatch
 
@@ -407,7 +406,7 @@ def parse(data: bytes) -> NodesConf:
     return _with_voters(conf, voters_line, lines[voters_line - 1]) if voters_line else conf
 
 
-def _parse_lines(lines: list[str], prefix: str, parse_value: Callable[[str], T]) -> tuple[T, ...]:
+def _parse_lines[T](lines: list[str], prefix: str, parse_value: Callable[[str], T]) -> tuple[T, ...]:
     values = []
     for number, line in enumerate(lines, 1):
         if line.startswith(prefix):

@@ -9,12 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
 
 
-class DeadlineHeap(Generic[K]):
+class DeadlineHeap[K: Hashable]:
     """Deadlines in Unix milliseconds by key."""
 
     def __init__(self) -> None:

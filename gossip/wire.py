@@ -491,7 +491,7 @@ class _FoundExtensions:
             else:
                 name, read = self._kinds[type_]
                 self._said[name] = read(payload)
-        except (KeyError, WireError):
+        except KeyError, WireError:
             self._passed_over.append((type_, payload))
 
     def extensions(self) -> Extensions:

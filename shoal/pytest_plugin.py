@@ -6,14 +6,12 @@ pytest loads this module in every run, so it imports `shoal.testing` only when a
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
     from shoal.testing import Cluster, Node, Sentinels, Setup
-
-Kind = TypeVar("Kind", bound="Setup")
 
 
 @pytest.fixture(scope="session")
@@ -25,7 +23,7 @@ def _shoal_setups() -> Iterator[dict[type, Any]]:
         setup.stop()
 
 
-def _fresh(setups: dict[type, Any], new: Kind) -> Kind:
+def _fresh[Kind: "Setup"](setups: dict[type, Any], new: Kind) -> Kind:
     """Resets before a test and not after it, so that the last test's damage costs nothing."""
     setup: Kind = setups.setdefault(type(new), new)
     setup.reset()

@@ -66,7 +66,7 @@ async def _slot_loads(
     """The primary's load by slot; empty if it does not report it."""
     try:
         return await loads_of(fleet, snapshot, measure, only=primary)
-    except (CtlError, ReplyError):
+    except CtlError, ReplyError:
         return {}
 
 

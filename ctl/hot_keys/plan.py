@@ -33,7 +33,7 @@ def costliest(
     keys = [key for found in tracked.values() for key in found]
 
     def rank(key: CostlyKey) -> tuple[float, float, bytes]:
-        costs = (-(key.cpu_percent or 0), -(key.bytes_per_s or 0))
-        return (*(reversed(costs) if by_traffic else costs), key.name)
+        cpu, traffic = -(key.cpu_percent or 0), -(key.bytes_per_s or 0)
+        return (traffic, cpu, key.name) if by_traffic else (cpu, traffic, key.name)
 
     return tuple(sorted(keys, key=rank)[:most])

@@ -71,7 +71,7 @@ _OPTIONS: tuple[Callable[[Any], Any], ...] = (
 )
 
 
-def source_options(function: F) -> F:
+def source_options[F: Callable[..., Any]](function: F) -> F:
     function = selection_options()(function)
     for option in reversed(_OPTIONS):
         function = option(function)

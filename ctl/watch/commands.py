@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeAlias
 
 import click
 import trio
@@ -34,7 +33,7 @@ from ctl.watch.execute import Sampler, every
 from ctl.watch.plan.events import ClusterEvent, Sample, events
 from ctl.watch.render import Screen, document, print_event, print_start
 
-Show: TypeAlias = Callable[[Sample | None, Sample, Sequence[ClusterEvent]], None]
+type Show = Callable[[Sample | None, Sample, Sequence[ClusterEvent]], None]
 
 
 @click.command("watch", cls=Verb, example="ctl cluster watch --interval 0.5")

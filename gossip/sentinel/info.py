@@ -76,5 +76,5 @@ def _replica(value: str) -> Address | None:
 def _int(fields: dict[str, str], name: str, default: int) -> int:
     try:
         return int(fields[name])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return default

@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import Enum, IntFlag
 from random import Random
-from typing import ClassVar, TypeAlias
+from typing import ClassVar
 
 from gossip.sentinel.settings import MasterSettings, Periods
 
-LinkId: TypeAlias = int
-RunId: TypeAlias = str
+type LinkId = int
+type RunId = str
 
 NOBODY: RunId = ""
 

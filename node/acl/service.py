@@ -468,7 +468,7 @@ class Acl(Logins):
         }
 
 
-def _call_each(callbacks: Iterable[Callable[[*Args], None]], *args: *Args) -> None:
+def _call_each[*Args](callbacks: Iterable[Callable[[*Args], None]], *args: *Args) -> None:
     for callback in callbacks:
         callback(*args)
 

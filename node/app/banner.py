@@ -115,5 +115,5 @@ def _somaxconn() -> int | None:
     try:
         with open("/proc/sys/net/core/somaxconn", "rb") as file:
             return int(file.read())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

@@ -185,7 +185,7 @@ def raise_open_files(wanted: int) -> int:
     for limit in (wanted, hard):
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (min(limit, wanted), max(limit, hard)))
-        except (ValueError, OSError):
+        except ValueError, OSError:
             continue
         return min(limit, wanted)
     return before

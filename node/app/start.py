@@ -86,7 +86,7 @@ def _agrees(question: str) -> bool:
     """Whether the person at the terminal says yes."""
     try:
         return input(question).strip().lower() in ("y", "yes")
-    except (EOFError, KeyboardInterrupt):
+    except EOFError, KeyboardInterrupt:
         print()
         return False
 

@@ -16,15 +16,10 @@ engine's memory while the loop, which holds no GIL, is using the allocator.
 from __future__ import annotations
 
 import gc
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FunctionType
-from typing import ParamSpec, TypeVar
 from weakref import WeakMethod
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 YOUNG_OBJECTS = 5000
 """Net number of new containers that triggers a young collection."""
@@ -34,7 +29,7 @@ YOUNG_ROUNDS = 5
 _ANNOTATIONS_UNUSED = ("node.", "gossip.", "trio.")  # a user's module may read its own
 
 
-def weakly(method: Callable[P, T]) -> Callable[P, T]:
+def weakly[**P, T](method: Callable[P, T]) -> Callable[P, T]:
     """A bound method that an object can give to one of its own parts without forming a cycle."""
     reference = WeakMethod(method)
 

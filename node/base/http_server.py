@@ -12,7 +12,6 @@ from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
 from http import HTTPStatus
-from typing import TypeAlias
 
 import h11
 import trio
@@ -26,7 +25,7 @@ BODY_MAX = 64 * 1024
 READ_AT_ONCE = 16 * 1024
 CONNECTIONS_MAX = 100
 
-Stream: TypeAlias = trio.abc.Stream
+type Stream = trio.abc.Stream
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,11 +44,11 @@ class Reply:
 
     status: int
     kind: str
-    body: bytes | AsyncGenerator[bytes, None]
+    body: bytes | AsyncGenerator[bytes]
     headers: Mapping[str, str] = field(default_factory=dict)
 
 
-Handler: TypeAlias = Callable[[Request], Awaitable[Reply]]
+type Handler = Callable[[Request], Awaitable[Reply]]
 
 
 class _TooLargeError(Exception):
@@ -104,7 +103,7 @@ async def _connected(
             return
         try:
             await _Connection(stream, handler, HEAD_MAX, body_max).run()
-        except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
+        except trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError:
             return
         finally:
             limiter.release_on_behalf_of(stream)

@@ -127,7 +127,7 @@ if sys.platform == "linux" and IS_LINUX:  # the first condition is for the type 
             status = _status_of(str(pid))
             has_exited = status[_STATE] in b"ZX" and int(status[_THREADS]) <= 1
             return None if has_exited else f"{boot_id()}:{int(status[_START_TIME])}"
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return None
 
     def _status_of(process: str) -> list[bytes]:
@@ -221,7 +221,7 @@ else:
         """Private memory cannot be told apart at a low cost."""
         try:
             resident = psutil.Process().memory_info().rss
-        except (psutil.Error, OSError):
+        except psutil.Error, OSError:
             return 0, 0
         return resident, resident
 
@@ -234,5 +234,5 @@ else:
             process = psutil.Process(pid)
             has_exited = process.status() == psutil.STATUS_ZOMBIE and process.num_threads() <= 1
             return None if has_exited else f"{process.create_time():.6f}"
-        except (psutil.NoSuchProcess, psutil.AccessDenied):  # ours belong to this user
+        except psutil.NoSuchProcess, psutil.AccessDenied:  # ours belong to this user
             return None

@@ -6,12 +6,10 @@ from collections.abc import Generator, Iterator
 from contextlib import closing
 from io import BytesIO
 from time import monotonic
-from typing import TypeAlias, TypeVar
 
 from node.base.errors import CommandError
 
-T = TypeVar("T")
-Steps: TypeAlias = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """Each step takes about a millisecond or less; the result is what the generator returns."""
 _STEP_PIECES, _STEP_BYTES = 1024, 1 << 19
 LATE = b"Timeout limit was reached"
@@ -22,7 +20,7 @@ class DeadlineError(CommandError):
         super().__init__(LATE)
 
 
-def at_once(steps: Steps[T]) -> T:
+def at_once[T](steps: Steps[T]) -> T:
     """Runs `steps` to completion without yielding, and returns the result."""
     while True:
         try:
@@ -32,7 +30,7 @@ def at_once(steps: Steps[T]) -> T:
             return result
 
 
-def until(steps: Steps[T], deadline_s: float) -> Steps[T]:
+def until[T](steps: Steps[T], deadline_s: float) -> Steps[T]:
     """Runs `steps` until a time of `time.monotonic`. Raises DeadlineError if some are left then."""
     with closing(steps):
         while True:
@@ -46,7 +44,7 @@ def until(steps: Steps[T], deadline_s: float) -> Steps[T]:
             yield
 
 
-def drained(items: list[T]) -> Iterator[T]:
+def drained[T](items: list[T]) -> Iterator[T]:
     """Empties a list from its start, so that the items are freed one by one."""
     items.reverse()
     while items:

@@ -22,7 +22,7 @@ HELLO_ID = b"Shoal: please prove!".hex()
 WAITING_BYTES_MAX = 1 << 18
 _LENGTH, _SENDER = slice(4, 8), slice(40, 80)  # in a frame
 
-Steps = Generator[None, None, None]
+Steps = Generator[None]
 
 # Without a tag, a node of 0.14 that has named voters would close the link.
 HELLO = wire.encode(Ping(Header(HELLO_ID, 0, 0, 0, 0, SlotSet(), voters_tag=1), MessageType.PING))

@@ -11,7 +11,7 @@ These are not container subcommands (`node.registry.spec`): COMMAND and ACL see 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from node.base.clock import Clock
 from node.base.errors import CommandError
@@ -49,7 +49,7 @@ class DebugDeps(NamedTuple):
     clock: Clock
 
 
-Handler: TypeAlias = Callable[[DebugDeps, Client, list[bytes]], bytes]
+type Handler = Callable[[DebugDeps, Client, list[bytes]], bytes]
 """Gets the whole request (`argv[1]` is the subcommand) and returns an encoded reply. Raises CommandError."""
 
 

@@ -6,11 +6,8 @@ import ipaddress
 import os
 import re
 from collections.abc import Callable
-from typing import TypeVar
 
 from node.config.directive import ConfigError
-
-T = TypeVar("T")
 
 HOSTNAME_LIMIT = 256  # bytes, including the terminator that the bus's hostname extension needs
 MACHINE_TIMEOUT_MS_MIN = 1500  # a keepalive period, and time for a few connection attempts
@@ -76,7 +73,7 @@ def ipv6(value: str) -> None:
         raise ConfigError("Invalid IPv6 address")
 
 
-def only(value: T, otherwise: str) -> Callable[[T], None]:
+def only[T](value: T, otherwise: str) -> Callable[[T], None]:
     """Accepts only `value`, the one that we support; `otherwise` explains why, and what to do."""
 
     def check(given: T) -> None:

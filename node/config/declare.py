@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypedDict, TypeVar, Unpack
+from typing import TypedDict, Unpack
 
 from node.config.directive import Directive, ValueKind
 from node.config.kinds import (
@@ -18,8 +18,6 @@ from node.config.kinds import (
     Text,
     YesNo,
 )
-
-T = TypeVar("T")
 
 
 class DirectiveOptions(TypedDict, total=False):
@@ -37,7 +35,7 @@ class DirectiveOptions(TypedDict, total=False):
     later: str
 
 
-def special(
+def special[T](
     name: str,
     kind: ValueKind[T],
     default: T,

@@ -9,9 +9,7 @@ from __future__ import annotations
 import abc
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 
 class ConfigError(Exception):
@@ -29,7 +27,7 @@ class FileLine(NamedTuple):
     forced: bool
 
 
-class ValueKind(abc.ABC, Generic[T]):
+class ValueKind[T](abc.ABC):
     """How the values of a directive are read, shown by CONFIG GET and written to a file."""
 
     multi_arg = False  # takes any number of arguments; CONFIG SET splits its one argument at spaces
@@ -61,7 +59,7 @@ class ValueKind(abc.ABC, Generic[T]):
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Directive(Generic[T]):
+class Directive[T]:
     """One configuration directive, compared and hashed by identity: reading a value is one dict lookup.
 
     `ignored` says why a redis-server directive has no effect here; it is still accepted and shown. `later`

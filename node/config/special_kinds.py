@@ -6,13 +6,13 @@ import os
 import re
 from collections.abc import Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from node.base.quoting import quote
 from node.config.directive import ConfigError, FileLine, ValueKind
 from node.config.kinds import INT_MAX, LONG_MAX, format_memory, parse_memory
 
-Network: TypeAlias = "IPv4Network | IPv6Network"
+type Network = IPv4Network | IPv6Network
 
 # Redis parses some values with C's strtol, which accepts signs and leading zeros.
 _LOOSE_INTEGER = re.compile(rb"[ \t\n\v\f\r]*[+-]?[0-9]{1,19}")

@@ -8,7 +8,7 @@ Source: the pages of TYPE and OBJECT ENCODING.
 
 from __future__ import annotations
 
-from typing import ClassVar, Protocol, TypeAlias
+from typing import ClassVar, Protocol
 
 EMBSTR_BYTES_MAX = 44
 """Strings up to this length are one allocation in Redis, and OBJECT ENCODING calls them embstr."""
@@ -27,7 +27,7 @@ class Collection(Protocol):
         """An independent copy."""
 
 
-Value: TypeAlias = bytes | int | bytearray | Collection
+type Value = bytes | int | bytearray | Collection
 
 
 def type_name(value: Value) -> bytes:

@@ -78,7 +78,7 @@ class PartRequest(NamedTuple):
                 return cls(None, (), *rest)
             if all(type(each) is bytes for each in (bitmap, *excluded)):
                 return cls(SlotSet.from_bitmap(bitmap), list(excluded), *rest)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise CommandError(SYNTAX) from None
         raise CommandError(SYNTAX)
 

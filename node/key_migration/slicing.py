@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from typing import TypeVar
 
 import trio
 
@@ -11,10 +10,8 @@ from node.base.steps import Steps
 
 SLICE_S = 0.002
 
-T = TypeVar("T")
 
-
-async def in_slices(steps: Steps[T], slice_s: float = SLICE_S) -> T:
+async def in_slices[T](steps: Steps[T], slice_s: float = SLICE_S) -> T:
     """Runs `steps` to the end and returns the result. Exceptions propagate."""
     while True:
         end_s = time.monotonic() + slice_s

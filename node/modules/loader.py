@@ -187,7 +187,7 @@ def _check_signature(spec: CommandSpec) -> None:
     given = [*spec.needs, "call", "argv"]
     try:
         inspect.signature(spec.handler).bind(*given)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ModuleError(f"its handler must take {len(given)} arguments") from None
     if inspect.iscoroutinefunction(spec.handler):
         raise ModuleError("its handler must not be async: handlers cannot await")

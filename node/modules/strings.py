@@ -6,9 +6,7 @@ partly modified.
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
-String: TypeAlias = bytes | int | bytearray
+type String = bytes | int | bytearray
 
 
 def as_bytes(value: String) -> bytes:

@@ -1,7 +1,4 @@
 from collections.abc import Iterable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 class CallCounts:
     calls: int
@@ -20,4 +17,4 @@ class CallCounts:
     def percentiles_text(self, wanted: Iterable[float], labels: list[str]) -> str: ...
     def histogram_us(self) -> list[tuple[int, int]]: ...
 
-def those_called(counts: list[CallCounts], commands: list[T], or_forwarded: bool = False) -> list[T]: ...
+def those_called[T](counts: list[CallCounts], commands: list[T], or_forwarded: bool = False) -> list[T]: ...

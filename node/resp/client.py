@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from types import TracebackType
-from typing import Protocol, Self, TypeAlias, TypeVar
+from typing import Protocol, Self, TypeVar
 
 import hiredis
 import trio
@@ -44,7 +44,7 @@ __all__ = [
     "reason_of",
 ]
 
-Argument: TypeAlias = bytes | str | int | float
+type Argument = bytes | str | int | float
 _encode: Callable[[tuple[Argument, ...]], bytes] = hiredis.pack_command  # type: ignore[assignment]
 
 
@@ -57,7 +57,7 @@ class ReplyError(Exception):
         self.code = text.partition(" ")[0]
 
 
-Reply: TypeAlias = "bytes | int | ReplyError | list[Reply] | None"
+type Reply = bytes | int | ReplyError | list[Reply] | None
 _REPLY_TYPES = frozenset({bytes, int, ReplyError, list, type(None)})
 
 

@@ -44,7 +44,7 @@ _ESCAPES = {
     ord(plain): b"\\" + letter.encode() for plain, letter in zip('\\"\n\r\t\a\b', '\\"nrtab', strict=True)
 }
 
-Orders = Generator[bytes, bytes, None]
+Orders = Generator[bytes, bytes]
 """Requests to Lua, each of which is answered with lines."""
 
 

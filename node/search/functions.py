@@ -108,7 +108,10 @@ class ExpressionFunction(NamedTuple):
         accepts_null = self.kinds[-1] == "*"
         if accepts_null or not any(None in column for column in columns):
             with suppress(*_FAILURES):
-                return [result if result == result else None for result in map(self.compute, *columns)]
+                return [
+                    result if result == result else None
+                    for result in map(self.compute, *columns, strict=False)
+                ]
         results: Column = []
         for row in zip(*columns, strict=True):
             try:

@@ -37,7 +37,7 @@ def _literal(host: str) -> Address | None:
 def _look_up(host: str) -> Address | None:
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return None
     found.sort(key=lambda each: each[0] != socket.AF_INET)
     return Address(str(found[0][4][0]), 0, host)

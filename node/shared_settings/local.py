@@ -318,7 +318,7 @@ class LocalSettings:
             directive = shareable(subject)
             running = self._config[directive]
             return bool(directive.parse_text(self._text_of(name), running) == running)
-        except (CommandError, ConfigError):
+        except CommandError, ConfigError:
             return False
 
 

@@ -260,7 +260,7 @@ class Peers:
             return False
         try:
             await self._equalize(member)
-        except (NoAnswerError, StrangerError):
+        except NoAnswerError, StrangerError:
             return False
         except ExchangeError as error:
             if reason != str(error):

@@ -96,7 +96,7 @@ class Peers:
         try:
             async with await self.connect(member, timeout_s) as client:
                 return await client.call(*args)
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             return None
 
     async def _ask_target(self, node_id: str, *args: bytes) -> Reply | None:

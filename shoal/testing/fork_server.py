@@ -19,12 +19,12 @@ from contextlib import suppress
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
-from typing import NoReturn, TypeAlias
+from typing import NoReturn
 
 from shoal.commands import PACKAGES, stop_at_foreign_packages
 from shoal.testing.forks import NUMBER
 
-Program: TypeAlias = Callable[[list[str], list[int]], int]
+type Program = Callable[[list[str], list[int]], int]
 """Takes arguments and descriptors, and returns the exit status."""
 
 DESCRIPTORS_MAX = 16

@@ -71,7 +71,7 @@ class Fork:
             self._channel.settimeout(timeout)
             try:
                 self.returncode = self._receive()
-            except (TimeoutError, BlockingIOError):
+            except TimeoutError, BlockingIOError:
                 raise subprocess.TimeoutExpired(f"process {self.pid}", timeout or 0) from None
             self.detach()
         return self.returncode

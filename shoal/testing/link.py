@@ -46,7 +46,7 @@ class SupervisorLink:
             with self._lock, self._socket.makefile("rb") as replies:
                 self._socket.sendall(request)
                 reply = pickle.load(replies)
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             self.close()
             raise Error("the supervisor of the nodes has exited; see standard error") from None
         except BaseException:

@@ -6,12 +6,12 @@ import os
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
-StrPath: TypeAlias = str | os.PathLike[str]
-Config: TypeAlias = Mapping[str, StrPath | int | Sequence[StrPath | int]]
+type StrPath = str | os.PathLike[str]
+type Config = Mapping[str, StrPath | int | Sequence[StrPath | int]]
 """Directives of redis.conf, such as `{"maxmemory": "10mb"}`. A list gives a line for each of its items."""
-Program: TypeAlias = StrPath | None
+type Program = StrPath | None
 """A server's executable, or a command as `ctl cluster create --server` takes it. None is this Shoal."""
 
 

@@ -262,7 +262,7 @@ class Cluster(Setup):
             own["availability-zone"] = zones[turn % len(zones)]
         if witness and 0 < len(zones) != count:
             configs[-1]["availability-zone"] = "witness"
-        nodes = tuple(map(NodeOptions.of, configs, servers))
+        nodes = tuple(map(NodeOptions.of, configs, servers, strict=False))
         kind = {"proxy": proxy, "joined": joined, "voters": voters, "witness": witness}
         super().__init__("cluster", Options(common, nodes, port, tls, replicas, one_shard=one_shard, **kind))
 

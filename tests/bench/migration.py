@@ -110,7 +110,7 @@ def probe(servers: list[Measured], key: bytes, stop: Any, out: Any) -> None:
         before_s, start_s = list(map(Measured.cpu_s, servers)), time.monotonic()
         done += client.increment([key])
         took_s = time.monotonic() - start_s
-        times.append((start_s, took_s, max(map(sub, map(Measured.cpu_s, servers), before_s))))
+        times.append((start_s, took_s, max(map(sub, map(Measured.cpu_s, servers), before_s, strict=False))))
         time.sleep(0.0005)
     out.put(("probing", done, done, client.errors, times))
 

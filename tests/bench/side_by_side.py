@@ -12,13 +12,11 @@ import socket
 import statistics
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import hiredis
 from bench import Measured, Server, encode
 from lineup import lineup, peers
-
-Step = TypeVar("Step")
 
 
 class RefusedError(Exception):
@@ -82,7 +80,7 @@ def running(cpu: str | None, *options: str) -> Iterator[list[Server]]:
         yield servers
 
 
-def in_turns(
+def in_turns[Step](
     servers: Sequence[Measured], steps: Sequence[Step], take: Callable[[int, Step], object]
 ) -> list[float]:
     """Seconds of CPU that each server needs for all steps; `take` has the one with a number take a step."""

@@ -191,7 +191,7 @@ def compare(name: str, chosen: dict[str, list[list[str]]], rounds: int, seconds:
             servers = [stack.enter_context(started(command, *load.options)) for command in commands]
             try:
                 ready[setup] = servers, [Sender(servers[n % len(servers)], load, n) for n in range(CLIENTS)]
-            except (ValueError, RefusedError):
+            except ValueError, RefusedError:
                 continue
         figures = [
             {s: measure(*each, load.depth, seconds) for s, each in ready.items()} for _ in range(rounds)

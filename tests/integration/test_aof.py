@@ -145,7 +145,7 @@ class Writer:
                 if len(data) != sum(len(hiredis.pack_command(("RPUSH", "log", n))) for n in batch):
                     self._client.reply()
                 self._next = batch.stop
-        except (EOFError, OSError):
+        except EOFError, OSError:
             pass
 
     def wait(self) -> None:

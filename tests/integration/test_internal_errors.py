@@ -434,7 +434,7 @@ def test_accepting_a_client_fails(
             ):
                 secured.sendall(b"PING\r\n")
                 return secured.recv(100)
-        except (ConnectionError, ssl.SSLError):
+        except ConnectionError, ssl.SSLError:
             return b""
 
     subject.break_once(f"node.{function}")

@@ -144,7 +144,7 @@ def traffic(mixed: Mixed) -> Iterator[Callable[[], bool]]:
                     try:
                         client.set(key, number)
                         found = client.get(key)
-                    except (redis.RedisError, OSError):
+                    except redis.RedisError, OSError:
                         continue  # its shard has no primary now
                     if found is None or int(found) > number:
                         wrong.append(f"{key}: {found} after {number}")

@@ -271,7 +271,7 @@ class TestEnd:
         try:
             while client.call("SET", f"k{written}", "v" * 30_000) == b"OK":  # over 64 KB could be refused
                 written += 1
-        except (OSError, EOFError):
+        except OSError, EOFError:
             pass
         assert written > 100
         assert node.exit_status() == 1

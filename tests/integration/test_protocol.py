@@ -185,7 +185,7 @@ def test_idle_clients_are_closed_after_the_timeout(ready_node):
         try:
             busy.call("PING")
             sent_s.append(now_s)
-        except (EOFError, ConnectionError):  # a stalled machine makes any client idle
+        except EOFError, ConnectionError:  # a stalled machine makes any client idle
             assert time.monotonic() - sent_s[-1] > 0.9, "a busy client was closed"
         try:
             return idle.socket.recv(1) == b""

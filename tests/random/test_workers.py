@@ -105,7 +105,7 @@ def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
 ) -> None:
     """The replica has workers too, which serve reads meanwhile."""
     cluster = servers.cluster({**WORKERS, **IN_CLUSTER, "cluster-slot-stats-enabled": "yes"}, replicas=1)
-    primary, replica = map(servers.control, ("primary", "replica"), cluster.nodes)
+    primary, replica = map(servers.control, ("primary", "replica"), cluster.nodes, strict=False)
     replica.call(b"READONLY")
     wait_for_replica(primary, replica)
     for seed in seeds(4 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.05):

@@ -99,7 +99,11 @@ def _equal(one: Any, other: Any) -> bool:
         return False
     if isinstance(one, dict):
         return one.keys() == other.keys() and all(_equal(one[name], other[name]) for name in one)
-    return len(one) == len(other) and all(map(_equal, one, other)) if isinstance(one, list) else one == other
+    return (
+        len(one) == len(other) and all(map(_equal, one, other, strict=False))
+        if isinstance(one, list)
+        else one == other
+    )
 
 
 def _less(one: Any, other: Any) -> bool:

@@ -109,7 +109,7 @@ def _as_reported_by(original: Any, copy: Any) -> Any:
     if isinstance(original, dict) and isinstance(copy, dict):
         return {name: _as_reported_by(original[name], copy[name]) for name in copy if name in original}
     if isinstance(original, list) and isinstance(copy, list) and len(original) == len(copy):
-        return list(map(_as_reported_by, original, copy))
+        return list(map(_as_reported_by, original, copy, strict=False))
     return copy
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
@@ -16,7 +16,7 @@ from node.formats.rdb.value import STRING, Value, write_value
 from node.persistence.snapshot import Snapshots, StreamPosition
 
 # key, value, expire_at_ms, idle_s, freq: the first five fields of a Key.
-Entry: TypeAlias = tuple[bytes, Value, int | None, int | None, int | None]
+type Entry = tuple[bytes, Value, int | None, int | None, int | None]
 
 
 class FileWriter(RdbWriter):

@@ -14,7 +14,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 import psutil
 import trio
@@ -28,7 +27,6 @@ PAUSE_SHARE = 0.05
 PACE_S = 0.001
 """For `while not ended.wait(PACE_S)`: a thread that writes while a test goes on leaves time to others."""
 
-T = TypeVar("T")
 Errors = type[Exception] | tuple[type[Exception], ...]
 
 
@@ -36,7 +34,7 @@ def _failure(what: str, timeout_s: float, last: object) -> str:
     return f"not within {timeout_s:g} s" + (f": {what}" if what else "") + f" (last: {last!r})"
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T], what: str = "", *, timeout_s: float = TIMEOUT_S, not_yet: Errors = ()
 ) -> T:
     """What `condition` returns once that is true. The test fails after `timeout_s`.
@@ -58,7 +56,7 @@ def wait_until(
         time.sleep(min(max(PAUSE_S, waited_s * PAUSE_SHARE), PAUSE_MAX_S))
 
 
-async def wait_until_async(
+async def wait_until_async[T](
     condition: Callable[[], T], what: str = "", *, timeout_s: float = TIMEOUT_S, not_yet: Errors = ()
 ) -> T:
     """The same in a task of trio, whose clock may be one of the test's."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -27,10 +27,8 @@ from ctl.core.execute.read.gather import require_own_addresses
 from ctl.errors import UsageError
 from ctl.local.execute.cluster import AUTHORITIES
 
-Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
-
-def certificate_options(function: Decorated) -> Decorated:
+def certificate_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the options that `rotate` takes: --new-cert, --new-key, --new-cacert and --both."""
     certificate = click.option(
         "--new-cert", "certificate", metavar="FILE", required=True, help="The nodes' new certificate."

@@ -8,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -38,10 +38,9 @@ from ctl.snapshot import ClusterSnapshot
 from node.base.text_files import TextError, text_of
 
 QUIET_S = 10.0
-Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
-def rotation_options(function: Decorated) -> Decorated:
+def rotation_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the parameters that `rotate` takes: [USER], --new-password-file, --quiet-for and --wait."""
     user = click.argument("whose", default=DEFAULT, metavar="[USER]")
     file = click.option(

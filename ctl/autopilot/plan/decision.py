@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from ctl.changes.plan.change import Change
 from ctl.inspection import Inspection
@@ -84,6 +83,6 @@ class Settled:
     summary: str
 
 
-Proposal: TypeAlias = Act | Wait | Blocked
+type Proposal = Act | Wait | Blocked
 """A rule's proposal for one problem."""
-Decision: TypeAlias = Form | Proposal | Settled
+type Decision = Form | Proposal | Settled

@@ -101,7 +101,7 @@ def _restore_command(folder: Path, options: Mapping[str, Any]) -> str:
     return " ".join(map(quoted, words))
 
 
-async def _list_flushes(flushes: AsyncGenerator[Flush, None], printer: EventPrinter) -> str | None:
+async def _list_flushes(flushes: AsyncGenerator[Flush], printer: EventPrinter) -> str | None:
     """Returns the options of `restore` that undo the flushes of the last time, if one command can."""
     last: list[Flush] = []
     async with aclosing(flushes):
@@ -123,7 +123,7 @@ def _undo_options(flushes: Sequence[Flush]) -> str:
 
 
 async def _list_changes(
-    batches: AsyncGenerator[list[KeyChange], None], printer: EventPrinter, key: bytes, db: int
+    batches: AsyncGenerator[list[KeyChange]], printer: EventPrinter, key: bytes, db: int
 ) -> str | None:
     """Returns the options of `restore` that undo the last change."""
     undo, pattern = None, quoted(os.fsdecode(re.sub(rb"[*?\[\\]", rb"\\\g<0>", key)))

@@ -25,7 +25,7 @@ DAILY_S = 26 * 3600.0
 PERIOD = Duration(0.001, needs_unit=True)
 
 
-def snapshot_options(function: Decorated) -> Decorated:
+def snapshot_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the options for how each backup is taken and tested."""
     for option in reversed(
         (
@@ -67,7 +67,7 @@ def schedule_of(where: Path, options: Mapping[str, Any]) -> Schedule:
     return Schedule(where, keep_of(options), store, test, max_age_s, options.get("keep_changes"))
 
 
-def keep_options(function: Decorated) -> Decorated:
+def keep_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the options that `keep_of` reads."""
     for name, what in (
         ("monthly", "each of the last N months"),
@@ -80,7 +80,7 @@ def keep_options(function: Decorated) -> Decorated:
     return function
 
 
-def max_age_option(function: Decorated) -> Decorated:
+def max_age_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = (
         "Maximum age of the last good backup, for `backup --list`, `status` and metrics.  "
         "[default: twice --every, or 26h]"
@@ -92,7 +92,7 @@ def keep_of(options: Mapping[str, Any]) -> Retention:
     return Retention(*(options[f"keep_{name}"] or 0 for name in ("last", "daily", "weekly", "monthly")))
 
 
-def store_options(function: Decorated) -> Decorated:
+def store_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds all the options that `store_of` reads."""
     timeout = click.option(
         "--store-timeout",
@@ -106,14 +106,14 @@ def store_options(function: Decorated) -> Decorated:
     return store(fetch_option(remove(timeout(function))))
 
 
-def fetch_option(function: Decorated) -> Decorated:
+def fetch_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds only --fetch-with, for verbs that just read from a store."""
     return _command("fetch", "Command that gets $BACKUP_NAME from the store into the file $BACKUP_FILE.")(
         function
     )
 
 
-def rename_option(function: Decorated) -> Decorated:
+def rename_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = "A command that the archived nodes had renamed. Repeatable."
     return click.option("--rename-command", nargs=2, metavar="NAME NEW", multiple=True, help=text)(function)
 

@@ -25,7 +25,7 @@ from node.resp.client import LinkError
 
 async def key_changes(
     archive: Archive, times: TimeRange, key: bytes, db: int, original_names: Mapping[bytes, bytes]
-) -> AsyncGenerator[list[KeyChange], None]:
+) -> AsyncGenerator[list[KeyChange]]:
     """Yields batches, oldest first. A temporary node says which arguments are keys. Raises CtlError."""
     manifest = await archive.manifest(last_starting_point(archive.index, times.since_ms))
     slot = slot_in(db, key, has_unsharded=manifest.shards[0].has_unsharded)

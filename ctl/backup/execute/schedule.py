@@ -89,7 +89,7 @@ class RestoreTest:
                         await self.store.get(taken.store_name, directory, taken.manifest)
                         await trio.to_thread.run_sync(verify, directory, taken.manifest)
                 compared = await try_restore(directory, taken.manifest, self.server, on_progress)
-            except (trio.Cancelled, StoppedByUserError):
+            except trio.Cancelled, StoppedByUserError:
                 raise StoppedByUserError(
                     f"interrupted: {taken.name} is complete, but was not tested",
                     "`ctl cluster backup --verify DIR --test-restore` tests it.",

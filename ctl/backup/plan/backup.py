@@ -14,7 +14,7 @@ import json
 import statistics
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from ctl.changes.plan.change_file import checksum_of
 from ctl.core.plan.steps import NoAnswerError, PlanError
@@ -53,7 +53,7 @@ KEPT_SETTINGS = (
     *REPLAY_SETTINGS, ARCHIVED_UNTIL, COMPRESSION,
 )  # fmt: skip
 
-Json: TypeAlias = Mapping[str, Any]
+type Json = Mapping[str, Any]
 DAMAGED = "Copy the backup again, or use another one."
 NAME_A_BACKUP = "Give the directory of a backup."
 

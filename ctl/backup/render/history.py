@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from ctl.backup.plan.archive.flushes import Flush
 from ctl.backup.plan.archive.index import ArchiveIndex, Period
@@ -19,7 +18,7 @@ from ctl.core.render.json_output import Json
 from ctl.core.render.program_name import as_typed
 from ctl.text import count, json_text, name_of, one_line, slots_named, span
 
-Event: TypeAlias = Flush | KeyChange
+type Event = Flush | KeyChange
 
 _SHOWN_ARGUMENTS = 8
 _SHOWN_CHARACTERS = 40

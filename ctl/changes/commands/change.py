@@ -137,24 +137,24 @@ class ChangeOptions:
         )
 
 
-def change_options(function: Decorated) -> Decorated:
+def change_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds --dry-run, --out and the `run_options`."""
     return plan_options(run_options(function))
 
 
-def plan_options(function: Decorated) -> Decorated:
+def plan_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     dry = click.option("--dry-run", is_flag=True, help="Show what would be done and what it costs.")
     path = click.Path(path_type=Path, dir_okay=False)
     out = click.option("--out", type=path, help="Write the plan to a file for `apply`; run nothing.")
     return dry(out(function))
 
 
-def journal_option(function: Decorated) -> Decorated:
+def journal_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = "File name of the change's journal, if several are unfinished."
     return click.option("--journal", metavar="NAME", help=text)(function)
 
 
-def accept_data_option(function: Decorated) -> Decorated:
+def accept_data_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = "After an upgrade has stopped for missing data, go on with what that node has now."
     return click.option("--accept-data", is_flag=True, help=text)(function)
 
@@ -163,7 +163,7 @@ def timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:
     return click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help=help_text)
 
 
-def run_options(function: Decorated) -> Decorated:
+def run_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds --timeout, --html, --yes, --json and the options that select the cluster."""
     timeout = timeout_option("Time for each step, except moving slots.")
     by_migrate = click.option(

@@ -11,13 +11,13 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, Literal, TypeAlias, get_args
+from typing import Any, Literal, get_args
 from urllib.parse import quote, unquote
 
 from ctl.text import one_line
 
-State: TypeAlias = Literal["settled", "acting", "waiting", "blocked", "paused"]
-Outcome: TypeAlias = Literal["running", "done", "failed"]
+type State = Literal["settled", "acting", "waiting", "blocked", "paused"]
+type Outcome = Literal["running", "done", "failed"]
 
 ACTIONS_MAX = 10
 TEXT_MAX = 400
@@ -163,8 +163,8 @@ def _action(fields: Any) -> Action:
     return Action(_time(fields["at_s"]), title, reason, _one_of(Outcome, fields["outcome"]), error)
 
 
-def _one_of(choices: object, value: object) -> Any:
-    if value not in get_args(choices):
+def _one_of(choices: Any, value: object) -> Any:
+    if value not in get_args(choices.__value__):
         raise ValueError(value)
     return value
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import ClassVar, TypeAlias
+from typing import ClassVar
 
 from ctl.access.plan.passwords import AddPassword, AwaitLogins, DropPasswords, PasswordStep
 from ctl.core.plan.steps import PlanError
@@ -184,7 +184,7 @@ class Restart:
     after: str
 
 
-Step: TypeAlias = (
+type Step = (
     Move
     | Start
     | Stop

@@ -9,7 +9,6 @@ import hashlib
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TypeAlias
 
 from ctl.access.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.changes.plan.change import (
@@ -37,7 +36,7 @@ from ctl.snapshot import Address
 from gossip.slots import SlotSet
 
 FORMAT = 1
-Json: TypeAlias = "str | int | float | bool | list[Json] | Mapping[str, Json] | None"
+type Json = str | int | float | bool | list[Json] | Mapping[str, Json] | None
 
 
 def to_json(change: Change) -> dict[str, Json]:

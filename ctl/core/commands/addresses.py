@@ -10,7 +10,7 @@ import re
 import socket
 from collections.abc import Iterable
 from string import ascii_lowercase
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import click
 
@@ -30,7 +30,7 @@ URLS_SELECT_DATABASE = "ctl.urls-select-database"
 _BAR = re.compile(r"\|(?!(?:(?!://).)*@)")
 """A `|` that is not part of a URL's login."""
 
-Addresses: TypeAlias = tuple[Address, ...]
+type Addresses = tuple[Address, ...]
 
 
 class UrlLogin(NamedTuple):
@@ -71,7 +71,7 @@ def node_name(text: str, *, keywords: tuple[str, ...] = ()) -> str:
 def _ips_of(host: str) -> set[str]:
     try:
         return {str(entry[4][0]) for entry in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)}
-    except (OSError, UnicodeError):  # a dead node's record may be gone
+    except OSError, UnicodeError:  # a dead node's record may be gone
         return set()
 
 

@@ -46,7 +46,6 @@ ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 GLANCE_S = 1.0
 """How long `status` and `nodes` wait for unresponsive nodes before showing what the others report."""
 
-Result = TypeVar("Result")
 Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
@@ -98,7 +97,7 @@ class Verb(click.Command):
             return super().invoke(ctx)
         except CtlError as error:
             _end(ctx, error.text, for_this_cluster(error.hint), error.status)
-        except (KeyboardInterrupt, click.Abort):
+        except KeyboardInterrupt, click.Abort:
             _end(ctx, "interrupted", "", EXIT_INTERRUPTED)
 
 
@@ -138,14 +137,14 @@ class ClusterTarget:
         return [local.address(node) for node in local.nodes if local.has_files(node)] if local else []
 
 
-def json_option(function: Decorated) -> Decorated:
+def json_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     option = click.option(
         "--json", "as_json", cls=SharedOption, is_flag=True, help="Print machine-readable JSON."
     )
     return option(function)
 
 
-def yes_option(function: Decorated) -> Decorated:
+def yes_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     return click.option("--yes", "-y", cls=SharedOption, is_flag=True, help="Do not ask.")(function)
 
 
@@ -154,12 +153,12 @@ def all_option(things: str) -> Callable[[Decorated], Decorated]:
     return click.option("--all", "show_all", is_flag=True, help=text)
 
 
-def maxmemory_option(function: Decorated) -> Decorated:
+def maxmemory_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = "Go on even if a node lacks memory for the data. A cache (allkeys-*) needs no such flag."
     return click.option("--ignore-maxmemory", is_flag=True, help=text)(function)
 
 
-def directory_option(function: Decorated) -> Decorated:
+def directory_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     return directory_of(DEFAULT_DIRECTORY, "SHOAL_DIR", "Directory of the local cluster.")(function)
 
 
@@ -178,7 +177,9 @@ def directory_of(default: str, variable: str, help_text: str) -> Callable[[Decor
     )
 
 
-def credentials_options(function: Decorated, *, key_option: str = "--key") -> Decorated:
+def credentials_options[Decorated: Callable[..., object]](
+    function: Decorated, *, key_option: str = "--key"
+) -> Decorated:
     """Adds the options that `credentials` reads: --user, --password, and redis-cli's TLS options."""
     user = click.option(
         "--user", cls=SharedOption, envvar="SHOAL_USER", show_envvar=True, help="User to authenticate as."
@@ -193,7 +194,7 @@ def credentials_options(function: Decorated, *, key_option: str = "--key") -> De
     return user(password(_tls_options(function, key_option)))
 
 
-def _tls_options(function: Decorated, key_option: str) -> Decorated:
+def _tls_options[Decorated: Callable[..., object]](function: Decorated, key_option: str) -> Decorated:
     """Adds the TLS options. The verb does not receive them: `credentials` reads them from the context."""
 
     def option(
@@ -267,7 +268,9 @@ def tls_options(on: bool) -> TlsOptions | None:
     return options
 
 
-def target_options(function: Decorated, *, key_option: str = "--key") -> Decorated:
+def target_options[Decorated: Callable[..., object]](
+    function: Decorated, *, key_option: str = "--key"
+) -> Decorated:
     """Adds the options that `target` reads: --addr, --dir, --user, --password and the TLS options.
 
     `key_option` renames the option for --cert's key, for verbs that use --key for something else.
@@ -284,7 +287,7 @@ def target_options(function: Decorated, *, key_option: str = "--key") -> Decorat
     return addr(directory_option(credentials_options(function, key_option=key_option)))
 
 
-def addresses_argument(function: Decorated) -> Decorated:
+def addresses_argument[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Accepts `HOST:PORT…` after the verb, equivalent to --addr, for verbs without other arguments. `target`
     reads it from the context.
     """
@@ -397,7 +400,7 @@ async def look(where: ClusterTarget, *, patience_s: float | None = None) -> Clus
         return await gather(fleet, where.seeds, patience_s=patience_s, with_outsiders=True)
 
 
-def run(
+def run[Result](
     function: Callable[[], Awaitable[Result]], *, ends: Sequence[signal.Signals] = (signal.SIGINT,)
 ) -> Result:
     """Runs the asynchronous part of a verb. Exceptions are unwrapped from their groups.
@@ -411,7 +414,9 @@ def run(
         return trio.run(_interruptible, function, ends)
 
 
-async def _interruptible(function: Callable[[], Awaitable[Result]], ends: Sequence[signal.Signals]) -> Result:
+async def _interruptible[Result](
+    function: Callable[[], Awaitable[Result]], ends: Sequence[signal.Signals]
+) -> Result:
     results: list[Result] = []
     if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # nohup
         ends = [each for each in ends if each != signal.SIGHUP]
@@ -461,9 +466,9 @@ def _piped_answer() -> str:
         return ""
     try:
         ready, _, _ = select.select([sys.stdin], [], [], ANSWER_WITHIN_S)
-    except (OSError, ValueError):  # stdin has no file descriptor, or is closed
+    except OSError, ValueError:  # stdin has no file descriptor, or is closed
         ready = [sys.stdin]
     try:
         return sys.stdin.readline() if ready else ""
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 import click
 
 from ctl.core.render.console import say
 from ctl.errors import CtlError
 
-Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
-
-def html_option(function: Decorated) -> Decorated:
+def html_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds --html, which also writes the final report as a page."""
     path = click.Path(path_type=Path, dir_okay=False)
     help_text = "Write an HTML report with charts, in a single file."

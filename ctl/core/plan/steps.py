@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from ctl.core.plan.bus_contact import BusWatch
 from ctl.errors import EXIT_UNREACHABLE, EXIT_USAGE, CtlError
@@ -68,7 +67,7 @@ class AwaitEach:
         return f"wait until {self.title}"
 
 
-Step: TypeAlias = Send | Await | AwaitEach
+type Step = Send | Await | AwaitEach
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,8 +137,8 @@ class Note:
     text: str
 
 
-Event: TypeAlias = StageStarted | Waiting | StageDone | Note
-OnEvent: TypeAlias = Callable[[Event], None]
+type Event = StageStarted | Waiting | StageDone | Note
+type OnEvent = Callable[[Event], None]
 
 
 def first_unmet(conditions: Sequence[str | None]) -> str | None:

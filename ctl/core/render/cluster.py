@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Literal
 
 from rich.console import Console
 from rich.table import Table
@@ -30,7 +30,7 @@ NUMBERS = ("Keys", "Memory", "Epoch", "Pid", "Share", "Mean", "Without TTL")
 STYLES = {"ok": "green", "suspected": "yellow", "fail": "red", "failed": "red", "unreachable": "red"}
 CONDITION_STYLES = {"ok": "green", "warning": "yellow", "error": "red", "fail": "red"}
 SEVERITY_STYLES = {"error": "red", "warning": "yellow", "info": "cyan"}
-Headline: TypeAlias = Text
+type Headline = Text
 
 
 def summary(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 from ctl.core.plan.proxy import proxy_urls
 from ctl.core.render.formatting import health
@@ -12,7 +11,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import json_text
 from gossip.slots import SLOT_COUNT, SlotSet, database_slot
 
-Json: TypeAlias = "str | int | float | bool | Sequence[Json] | Mapping[str, Json] | None"
+type Json = str | int | float | bool | Sequence[Json] | Mapping[str, Json] | None
 
 
 def text(document: Json) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from ctl.core.render.json_output import Json
 
@@ -15,8 +15,8 @@ class ErrorText(Protocol):
     text: str
 
 
-Shown: TypeAlias = "bytes | int | float | ErrorText | Sequence[Shown] | Mapping[bytes, Shown] | None"
-TextFormat: TypeAlias = Callable[[bytes], list[str]]
+type Shown = bytes | int | float | ErrorText | Sequence[Shown] | Mapping[bytes, Shown] | None
+type TextFormat = Callable[[bytes], list[str]]
 
 
 def _text_lines(reply: bytes) -> list[str]:

@@ -72,7 +72,7 @@ class DashboardRoutes:
             return Reply(200, "text/event-stream", self._events(), HEADERS)
         return self._files.get(name or FIRST) or text(404, "There is no such page.")
 
-    async def _events(self) -> AsyncGenerator[bytes, None]:
+    async def _events(self) -> AsyncGenerator[bytes]:
         """Streams the current state, then each new sample, plus new inspections and failovers."""
         observer = self._observer
         look, closer, takeovers = observer.look, None, None
@@ -199,5 +199,5 @@ def _journal(body: bytes) -> str | None:
 def _parsed(body: bytes) -> object:
     try:
         return json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

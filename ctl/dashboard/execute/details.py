@@ -63,7 +63,7 @@ class DetailsCollector:
             found = await self._examine(inspected)
             loads = await self._loads_of(found)
             tracked = await self._tracked(found)
-        except (CtlError, LinkError, ReplyError):  # the regular polls already show unreachable nodes
+        except CtlError, LinkError, ReplyError:  # the regular polls already show unreachable nodes
             return None
         now_s = trio.current_time()
         busiest = busiest_slots(found, self._loads, loads, now_s - self._loaded_s)

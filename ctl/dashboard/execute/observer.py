@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeAlias
 
 import trio
 
@@ -36,9 +35,9 @@ TAKEOVERS_KEPT = 5
 FAILOVER_EVENTS = ("role", "state", "failed", "recovered")
 """Event kinds that may mean a new failover to report."""
 
-TakeSample: TypeAlias = Callable[[], Awaitable[Sample]]
-LookCloser: TypeAlias = Callable[[ClusterSnapshot], Awaitable[ClusterDetails | None]]
-ReadAutopilot: TypeAlias = Callable[[ClusterSnapshot], Awaitable[AutopilotStatus]]
+type TakeSample = Callable[[], Awaitable[Sample]]
+type LookCloser = Callable[[ClusterSnapshot], Awaitable[ClusterDetails | None]]
+type ReadAutopilot = Callable[[ClusterSnapshot], Awaitable[AutopilotStatus]]
 
 
 @dataclass(frozen=True)

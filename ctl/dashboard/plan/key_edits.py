@@ -7,14 +7,13 @@ import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from ctl.dashboard.plan.notation import VALUE_BYTES, parse_number
 from ctl.errors import UsageError
 from ctl.text import one_line
 from node.base.quoting import quote
 
-Command: TypeAlias = Sequence[bytes | str | int]
+type Command = Sequence[bytes | str | int]
 
 JSON = "ReJSON-RL"
 SERIES = "TSDB-TYPE"

@@ -13,7 +13,6 @@ Source: the pages of INFO and CONFIG GET, and the administration and security gu
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
 
 from ctl.core.plan.engines import BUS_PROTECTION, uses_key
 from ctl.core.plan.sizes import size
@@ -27,7 +26,7 @@ from ctl.text import listed
 
 __all__ = ["CHECKLIST", "diagnose"]
 
-ChecklistItem: TypeAlias = Callable[[Examination], Iterator[Finding]]
+type ChecklistItem = Callable[[Examination], Iterator[Finding]]
 
 SET_PASSWORD = "ctl cluster set-config --stdin requirepass"
 UNLIMITED = ["0", "0", "0"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -48,10 +48,11 @@ UNSAVED = (
     "ctl gives a restarted node its users and settings back. Until then, or if ctl is killed, deleted users "
     "may return. To be safe, save them first: CONFIG REWRITE, and ACL SAVE for an ACL file."
 )
-Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
-def drill_options(function: Decorated, timeout_s: float = 60.0) -> Decorated:
+def drill_options[Decorated: Callable[..., object]](
+    function: Decorated, timeout_s: float = 60.0
+) -> Decorated:
     """Adds the options for limits, the workload, the report, and selecting the cluster."""
     for name, values, default, text in reversed(
         (
@@ -73,12 +74,12 @@ def drill_options(function: Decorated, timeout_s: float = 60.0) -> Decorated:
     return report_options(target_options(yes_option(json_option(function))))
 
 
-def duration_option(function: Decorated) -> Decorated:
+def duration_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = "How long the fault lasts; 2.5 node timeouts (at least 3 s) unless given."
     return click.option("--duration", type=Duration(0.1, 3600), help=text)(function)
 
 
-def command_options(function: Decorated) -> Decorated:
+def command_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds --fault-command and --heal-command, for clusters that ctl did not start."""
     fault = "Shell command that breaks $DRILL_NODE, if ctl cannot (also: $DRILL_HOST, $DRILL_PORT)."
     heal = "Shell command that repairs it."
@@ -86,7 +87,7 @@ def command_options(function: Decorated) -> Decorated:
     return click.option("--fault-command", metavar="COMMAND", help=fault)(mend(function))
 
 
-def sentinel_options(function: Decorated) -> Decorated:
+def sentinel_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the options for a primary that sentinels watch."""
     on = click.option(
         "--sentinel", is_flag=True, help="Drill a Sentinel setup; --addr and --dir then name the sentinels."

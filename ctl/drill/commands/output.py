@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -18,13 +18,12 @@ from ctl.drill.render.page import drill_page
 from ctl.drill.render.report import document, page, print_report
 from ctl.errors import EXIT_FAILED, EXIT_INTERRUPTED, CtlError, UsageError
 
-Decorated = TypeVar("Decorated", bound=Callable[..., object])
 Pages = Mapping[Path, Callable[[DrillReport, Path], str]]
 
 FILE = click.Path(path_type=Path, dir_okay=False)
 
 
-def report_options(function: Decorated) -> Decorated:
+def report_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the options for limits and report files."""
     function = html_option(function)
     for name, values, text in reversed(

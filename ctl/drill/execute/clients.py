@@ -95,7 +95,7 @@ class ClientGroup:
         try:
             async with await self._guides.connect(seed) as client:
                 owners = await self._guide.ask(client, seed)
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             return False
         for first, last, owner in owners:
             self._owners[first : last + 1] = [owner] * (last + 1 - first)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from ctl.core.execute.connect.fleet import Credentials
 from ctl.sentinel.execute.gather import MonitoredPrimary
@@ -13,7 +12,7 @@ from ctl.snapshot import Address, Expected
 from gossip.slots import SLOT_COUNT
 from node.resp.client import Client
 
-Owners: TypeAlias = Sequence[tuple[int, int, Address]]
+type Owners = Sequence[tuple[int, int, Address]]
 """Ranges of slots: first slot, last slot, and the node that serves them."""
 
 

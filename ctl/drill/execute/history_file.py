@@ -120,7 +120,7 @@ def _decoded(kind: str, *values: Any) -> Record:
 
 
 def _setup(found: dict[str, Any]) -> DrillSetup:
-    parts = {
+    parts: dict[str, Any] = {
         "drill": DrillSummary(**found["drill"]),
         "writers": tuple(Writer(**each) for each in found["writers"]),
         "limits": DrillLimits(**found["limits"]),

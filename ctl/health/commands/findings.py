@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 
 import click
 
@@ -15,10 +14,8 @@ from ctl.core.render.formatting import plural
 from ctl.errors import EXIT_FAILED
 from ctl.health.plan.findings.finding import Finding
 
-Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
-
-def fail_on_option(function: Decorated) -> Decorated:
+def fail_on_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     return click.option(
         "--fail-on",
         type=click.Choice(["warning", "error"]),

@@ -12,7 +12,7 @@ first.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ctl.health.plan.findings import (
     backups,
@@ -35,7 +35,7 @@ from ctl.snapshot import ClusterSnapshot
 
 __all__ = ["CHECKS", "Condition", "Finding", "Severity", "check", "condition", "lasting", "role", "worst"]
 
-Condition: TypeAlias = Literal["ok", "warning", "error", "fail"]
+type Condition = Literal["ok", "warning", "error", "fail"]
 PASSING = (
     "disputed-slots",
     "foreign-keys",

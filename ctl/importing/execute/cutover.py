@@ -122,7 +122,7 @@ class SourceWrites:
                     promoted.append(node)
                 else:
                     await self._refuse_writes(node)
-            except (ReplyError, LinkError):
+            except ReplyError, LinkError:
                 self.open_replicas.append(node)
 
         async def replicas() -> None:
@@ -165,7 +165,7 @@ class SourceWrites:
                         reopened.add(node)
                 if node in self._primaries:
                     await self._fleet.call(node, "CLIENT", "UNPAUSE")
-            except (ReplyError, LinkError):
+            except ReplyError, LinkError:
                 return
             self.unsure.remove(node)
 
@@ -246,7 +246,7 @@ async def require_replica(fleet: Fleet, primary: Address, node: Address) -> None
     try:
         if await _is_primary(fleet, node):
             raise _promoted(node)
-    except (ReplyError, LinkError):
+    except ReplyError, LinkError:
         await require_attached(fleet, primary, [node])
 
 

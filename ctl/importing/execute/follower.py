@@ -439,7 +439,7 @@ class SourceFollower(Follower):
         while not self._is_forked:
             try:
                 return await self._fetch_once(db, goal, keys)
-            except (LinkError, ResyncError):
+            except LinkError, ResyncError:
                 polling = polling or Polling(self._order.timeout_s, every_s=RETRY_S)
                 if not (self._source.is_patient and await polling.pause()):
                     raise

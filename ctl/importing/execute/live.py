@@ -202,7 +202,7 @@ class LiveImport:
                 return False  # nothing can take over
             if origin is not None and target is not None:
                 now = [each for each in (origin.snapshot, target) if each is not None]
-                if before and not any(map(changed, before, now)):
+                if before and not any(map(changed, before, now, strict=False)):
                     self.origin = origin
                     return True
                 before, polling = now, Polling(self.order.timeout_s, every_s=STABLE_S)

@@ -524,7 +524,7 @@ async def dumped(
     shift: Shift,
     *,
     absolute: bool,
-) -> AsyncGenerator[KeyBatch, None]:
+) -> AsyncGenerator[KeyBatch]:
     """The keys with their values; keys that no longer exist are left out. Raises CtlError, LinkError."""
     ask = partial(exchange_for, client, timeout_s=order.timeout_s)
     try:

@@ -108,7 +108,7 @@ def _without_keys(nodes_files: Iterable[Path]) -> Iterator[tuple[Path, str]]:
             lines = [json.loads(line) for line in (first, *changes[:-1])]  # the last is empty, or was cut off
             for line in lines:
                 line["entries"] = {name: each for name, each in line["entries"].items() if name[:4] != "key "}
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             raise CtlError(f"{path} is corrupt", "Copy it again.") from None
         yield path, "".join(f"{json.dumps(line)}\n" for line in lines)
 

@@ -48,7 +48,7 @@ def read_baseline(home: Path, file: Path) -> Baseline | None:
     """The recorded baseline of `file`, or None, as for a node that an earlier ctl has started."""
     try:
         return Baseline(**json.loads(_place(home, file).read_text()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
 
 

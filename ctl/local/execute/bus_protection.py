@@ -66,6 +66,6 @@ def _output(server: Sequence[str], *args: str) -> bytes | None:
             timeout=ANSWER_TIMEOUT_S,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     return done.stdout + done.stderr

@@ -654,7 +654,7 @@ async def require_ended(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> No
                     info = parse_info(os.fsdecode(reply) if isinstance(reply, bytes) else "")
                     if not cluster.conf_path(node).samefile(info.get("config_file", "")):
                         return
-        except (LinkError, ReplyError, OSError, UsageError):  # the last: its certificates are gone
+        except LinkError, ReplyError, OSError, UsageError:  # the last: its certificates are gone
             return
         raise CtlError(f"{address} is still running, and ctl did not start it", "Stop it yourself first.")
 

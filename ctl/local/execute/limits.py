@@ -25,6 +25,6 @@ def read_limits() -> MachineLimits:
 def _descriptors_left() -> float:
     try:
         used, _, most = map(int, FILE_COUNTS.read_text().split())
-    except (OSError, ValueError):  # some sandboxes hide the file
+    except OSError, ValueError:  # some sandboxes hide the file
         return math.inf
     return most - used

@@ -27,7 +27,7 @@ def tail(path: Path, line_count: int) -> tuple[list[str], int]:
     return lines[-line_count:] if line_count else [], size
 
 
-async def follow(paths: Mapping[str, Path], sizes: dict[str, int]) -> AsyncGenerator[tuple[str, str], None]:
+async def follow(paths: Mapping[str, Path], sizes: dict[str, int]) -> AsyncGenerator[tuple[str, str]]:
     """Yields (name, line) for every line written after `sizes`, for ever. A file that shrank is reread."""
     rest = dict.fromkeys(paths, b"")
     async for _ in Polling():

@@ -62,7 +62,7 @@ async def stopped_among(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> li
                 try:
                     await fleet.call(cluster.address(node), "PING")
                     return
-                except (ReplyError, TlsFailed):
+                except ReplyError, TlsFailed:
                     return
                 except LinkError:
                     await polling.pause()

@@ -42,7 +42,7 @@ def parse_line(line: str) -> LogLine | None:
         fields: Mapping[str, str] = match.groupdict() if match else json.loads(line)
         at_s = _unix_s(str(fields["timestamp"]))
         return LogLine(int(fields["pid"]), at_s, fields["level"] in ("#", "warning"), str(fields["message"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
 
 

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -48,8 +47,6 @@ from ctl.roles.plan.voters import VOTERS_MIN, WITNESS_ZONE, too_few_nodes
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, NodeView
 from ctl.text import count, listed
 from node.resp.client import LinkError, ReplyError
-
-Made = TypeVar("Made")
 
 CLEAN_UP_TIMEOUT_S = 3.0
 STALL_S = 30.0
@@ -124,7 +121,7 @@ def choose_ports(
     return chosen
 
 
-async def or_give_up(cluster: LocalCluster, making: Awaitable[Made]) -> Made:
+async def or_give_up[Made](cluster: LocalCluster, making: Awaitable[Made]) -> Made:
     """Awaits `making`. If it fails, stops all processes of `cluster`: see `create_local`."""
     try:
         return await making

@@ -7,7 +7,7 @@ than commands to send. The executor inspects the cluster again before it does an
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import ClassVar, Literal, TypeAlias
+from typing import ClassVar, Literal
 
 from gossip.slots import SlotSet
 
@@ -57,4 +57,4 @@ class Rejoin:
     nodes: tuple[str, ...]
 
 
-Repair: TypeAlias = AssignSlots | BumpEpoch | Meet | Rejoin
+Repair = AssignSlots | BumpEpoch | Meet | Rejoin

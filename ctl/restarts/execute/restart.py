@@ -98,7 +98,7 @@ async def run_id_of(fleet: Fleet, member: Member) -> str:
     assert member.address is not None, "it answered"
     try:
         reply = await fleet.call(member.address, "INFO", "server")
-    except (LinkError, ReplyError):
+    except LinkError, ReplyError:
         return ""
     return parse_info(reply.decode()).get("run_id", "") if isinstance(reply, bytes) else ""
 

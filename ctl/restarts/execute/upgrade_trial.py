@@ -215,7 +215,7 @@ def _unreadable(path: Path, why: str) -> str:
                         heads = [code] if code else filter(kind_in, item.heads())
                         if (at := item.with_heads(heads).find(1)) >= 0:
                             return f" (key {name_of(item.name(at))!r})"
-    except (OSError, RdbError, ValueError):
+    except OSError, RdbError, ValueError:
         return ""  # the program's own reason is enough
     return ""
 

@@ -158,7 +158,7 @@ class WriteProbe:
             await self._leave()
             self._client = await self._fleet.connect(self._addresses[0])
             await self._client.call("DEL", key)
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             return  # the key expires anyway
         finally:
             await self._leave()

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -26,8 +26,6 @@ from ctl.sentinel.execute.gather import MonitoredPrimary
 from ctl.sentinel.execute.local import watch_of
 from ctl.snapshot import pinned
 
-Decorated = TypeVar("Decorated", bound=Callable[..., object])
-
 DEFAULT_DIRECTORY = "data/sentinel"
 DIRECTORY_VARIABLE = "SHOAL_SENTINEL_DIR"
 ADDRESS_VARIABLE = "SHOAL_SENTINELS"
@@ -41,12 +39,12 @@ class SentinelTarget:
     local: LocalCluster | None
 
 
-def directory_option(function: Decorated) -> Decorated:
+def directory_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = "Directory of the local servers and sentinels."
     return directory_of(DEFAULT_DIRECTORY, DIRECTORY_VARIABLE, text)(function)
 
 
-def watch_options(function: Decorated) -> Decorated:
+def watch_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the options that `sentinel_target` reads: --addr, --name, --dir and the credentials."""
     addr = click.option(
         "--addr",
@@ -60,7 +58,7 @@ def watch_options(function: Decorated) -> Decorated:
     return addr(directory_option(own_options(credentials_options(function))))
 
 
-def own_options(function: Decorated) -> Decorated:
+def own_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds the options that apply only to sentinels, not to clusters."""
     name = click.option(
         "--name", cls=SharedOption, help="Name of the primary, if the sentinels watch several."

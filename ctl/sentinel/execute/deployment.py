@@ -125,7 +125,7 @@ class SentinelDeployment(Deployment):
             async for _ in Polling():
                 try:
                     primary = (await ask_sentinel(self._party.sentinels, sentinel, name)).primary
-                except (LinkError, ReplyError):
+                except LinkError, ReplyError:
                     return False
                 answered_ms = int(primary.get("last-ok-ping-reply", "0"))
                 is_linked = not {"disconnected", "s_down"} & flags_of(primary)

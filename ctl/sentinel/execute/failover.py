@@ -130,7 +130,7 @@ async def _hand_overs(party: SentinelConnections, snapshot: SentinelSnapshot) ->
         return None
     try:
         info = await info_of(party.servers, snapshot.primary.view.address, "commandstats")
-    except (LinkError, ReplyError):
+    except LinkError, ReplyError:
         return None
     counts = dict(each.partition("=")[::2] for each in info.get("cmdstat_failover", "").split(","))
     return int(counts.get("calls", 0)) - int(counts.get("failed_calls", 0))

@@ -205,6 +205,6 @@ async def _until_followed(cluster: LocalCluster, fleet: Fleet, on_event: OnEvent
 async def _replication(fleet: Fleet, address: Address) -> dict[str, str]:
     try:
         reply = await fleet.call(address, "INFO", "replication")
-    except (LinkError, ReplyError):
+    except LinkError, ReplyError:
         return {}  # the later check of all nodes reports what is wrong
     return parse_info(reply.decode()) if isinstance(reply, bytes) else {}

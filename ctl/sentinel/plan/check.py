@@ -11,7 +11,6 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
-from typing import TypeAlias
 
 from ctl.doctor.plan.checklist import CHECKLIST, SET_PASSWORD, full_coverage
 from ctl.doctor.plan.facts import Examination
@@ -21,7 +20,7 @@ from ctl.inspection import Inspection
 from ctl.sentinel.snapshot import SentinelSnapshot, address_of
 from ctl.snapshot import Address
 
-SentinelCheck: TypeAlias = Callable[[SentinelSnapshot], Iterator[Finding]]
+type SentinelCheck = Callable[[SentinelSnapshot], Iterator[Finding]]
 
 # The settings that affect a sentinel's decisions, named as in SENTINEL MASTER and SENTINEL SET.
 SETTINGS = ("quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs")

@@ -9,7 +9,7 @@ import select
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, TypeAlias
+from typing import Any
 
 import hiredis
 import trio
@@ -23,7 +23,7 @@ from ctl.shell.plan.table import Argv
 from ctl.snapshot import OTHER_NODE, Address, parse_info
 from node.resp.client import BufferedStream, ConnectionLost, LinkError, ReplyError, TimedOut, encode_command
 
-Value: TypeAlias = Any
+type Value = Any
 """A RESP2 or RESP3 reply, as hiredis returns it. An error is a ReplyError."""
 SilenceHandler = Callable[[Address], Awaitable[None]]
 """Called periodically while a node sends nothing. Raises LinkError to end the wait."""

@@ -72,7 +72,7 @@ class ProxyPort:
         topology, started = self._topology, trio.current_time()
         try:
             return await self._pool.get_proxy(self._address(), topology.nodes)
-        except (LinkError, NoProxyError):  # the members or their directives may have changed
+        except LinkError, NoProxyError:  # the members or their directives may have changed
             topology.ask_last(topology.view.address if topology.view else topology.home)
             await topology.update()
         try:

@@ -220,7 +220,7 @@ class Router:
         """Fills in `replies`, except for the requests that may be sent again."""
         try:
             connection = await self.pool.get(node)
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             return  # `_send_rest` waits for the node, or reports it
         answered = 0
         try:

@@ -149,7 +149,7 @@ class Topology:
         """The reply to COMMAND DOCS; empty if it is not available."""
         try:
             [reply] = await (await self._pool.get(self.home)).call(("COMMAND", "DOCS"))
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             return []
         return reply if isinstance(reply, list) else []
 

@@ -64,7 +64,7 @@ def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
     on = [index % shape.hosts for index in range(shape.nodes)]
     hosts = [f"10.0.{host // HOSTS_PER_SUBNET}.{host % HOSTS_PER_SUBNET + 1}" for host in on]
     zones = [ZONES[host % shape.zones] if shape.zones > 1 else "" for host in on]
-    shards = lay_out([*map(Location, hosts, zones)], primaries)
+    shards = lay_out([*map(Location, hosts, zones, strict=False)], primaries)
     shard_of = {index: number for number, shard in enumerate(shards) for index in shard}
     ranges = even_ranges(primaries)
     config = {

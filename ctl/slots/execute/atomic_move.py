@@ -176,7 +176,7 @@ class AtomicMover:
             while left := wanted & (await ask(self._fleet, route.source)).myself.slots:
                 try:
                     job = await self._run(route, left)
-                except (JobRefusedError, JobUnlistedError):
+                except JobRefusedError, JobUnlistedError:
                     if await self._have_any_arrived(route, left):
                         continue
                     raise

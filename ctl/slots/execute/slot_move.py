@@ -28,7 +28,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import trio
 
@@ -123,7 +123,7 @@ class MigrateBatch:
         return has_room and (db, slot) == (self.db, self.slot)
 
 
-Listed: TypeAlias = dict[tuple[int, int], list[bytes]]
+type Listed = dict[tuple[int, int], list[bytes]]
 """Keys by database and slot."""
 
 

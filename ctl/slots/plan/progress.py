@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from ctl.core.plan.steps import Event
 
@@ -31,5 +30,5 @@ class MoveProgress:
         return self.elapsed_s * (total - done) / done if done * 100 > total else None
 
 
-ChangeEvent: TypeAlias = "Event | MoveProgress"
-OnChangeEvent: TypeAlias = Callable[[ChangeEvent], None]
+type ChangeEvent = Event | MoveProgress
+type OnChangeEvent = Callable[[ChangeEvent], None]

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from io import SEEK_END, BytesIO
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from gossip.slots import SLOT_COUNT
 from node.base.integers import parse_integer
@@ -154,7 +154,7 @@ class End(NamedTuple):
     checked: bool
 
 
-Item: TypeAlias = (
+type Item = (
     Aux
     | SelectDb
     | ResizeDb
@@ -168,7 +168,7 @@ Item: TypeAlias = (
     | End
     | ModuleAux
 )
-StoreKeys: TypeAlias = Callable[[int, bytes, int], tuple[int, int, int]]
+type StoreKeys = Callable[[int, bytes, int], tuple[int, int, int]]
 """Takes a database index, data, and the offset of a key in the data. Stores any number of keys from there on.
 Returns the offset where it stopped, the number of keys, and the missing bytes if the data ran out.
 """

@@ -9,7 +9,7 @@ server can report a useful error.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import node.engine.arrays.files
 import node.engine.arrays.object
@@ -51,7 +51,7 @@ from node.formats.rdb.foreign import (
 from node.formats.rdb.primitives import RdbDialect, Reader, Writer
 
 # A key's value: bytes or int for a string, otherwise an object of its engine type.
-Value: TypeAlias = object
+type Value = object
 
 WRITTEN_VERSION = 10
 WRITTEN_VERSIONS = {

@@ -144,7 +144,7 @@ def _apply(rule: Rule, values: list[str]) -> str:
     decimals = len(values[0].partition(".")[2])
     try:
         return f"{rule(list(map(float, values))):.{decimals}f}"
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return min(values, key=_USUAL_TEXTS.__contains__)
 
 

@@ -178,7 +178,7 @@ class LinkManager(NativeLinks):
                 self._cluster.replace_stuck_link(member)
                 trunk = self._trunks[node] = self._acceptor.make_trunk(link, challenge)
                 trunk.use_signals()
-        except (OSError, UnprovenError):
+        except OSError, UnprovenError:
             raise NoLinkError from None
         finally:
             link.close()
@@ -215,7 +215,7 @@ class LinkManager(NativeLinks):
         link.last_seen_ms = self._clients.clock.update_steady()
         try:
             peer = await self._connect_to(node)
-        except (LinkError, NoLinkError, OSError):
+        except LinkError, NoLinkError, OSError:
             self._plain_until_ms.pop(node, None)  # it may come back upgraded
             raise NoLinkError from None
         try:

@@ -61,7 +61,7 @@ class Groups:
                 yield
         else:
             add = list.append if len(inputs) == 1 else list.extend
-            deque(map(add, groups, _rows_of(inputs)), maxlen=0)  # a loop that runs in C
+            deque(map(add, groups, _rows_of(inputs), strict=False), maxlen=0)  # a loop that runs in C
             self._waiting_rows += table.rows
         if len(waiting) > known:
             new = list(islice(reversed(waiting), len(waiting) - known))

@@ -63,7 +63,7 @@ def _total(terms: Iterable[float]) -> float:
     """NaN if it overflows."""
     try:
         return math.fsum(terms)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         return math.nan
 
 
@@ -122,7 +122,7 @@ class Statistic:
         yield from ()
         try:
             number = self.of_terms(*state)
-        except (ArithmeticError, ValueError):  # there were no numbers, or infinite ones
+        except ArithmeticError, ValueError:  # there were no numbers, or infinite ones
             return None
         return None if math.isnan(number) else number
 

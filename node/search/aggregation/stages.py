@@ -80,7 +80,7 @@ class Sort:
     def run(self, table: RowBatch) -> Steps[None]:
         ranks = table[RANK]
         for number, is_descending in reversed(self.by):
-            ranks = list(map(add, ranks_of(table[number], is_descending), ranks))
+            ranks = list(map(add, ranks_of(table[number], is_descending), ranks, strict=False))
             table.put(self.target, ranks)
             yield
 

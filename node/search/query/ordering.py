@@ -9,7 +9,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from heapq import merge
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 from node.base.steps import Steps
 from node.search.index.documents import View
@@ -19,7 +19,6 @@ from node.search.index.schema import FieldType
 from node.search.query.selection import Selection
 from node.search.query.top import TopRows
 
-RowT = TypeVar("RowT", bound=Sequence[Any])
 Ranked = tuple[bool, Any, bytes, int]
 """Whether the value to sort by is missing; that value, made to ascend; the key; the document."""
 
@@ -31,7 +30,7 @@ _INVERTED = bytes(reversed(range(256)))
 _pack_double = struct.Struct(">d").pack
 
 
-def merged(runs: list[list[RowT]], count: int) -> Steps[list[RowT]]:
+def merged[RowT: Sequence[Any]](runs: list[list[RowT]], count: int) -> Steps[list[RowT]]:
     """The first rows of sorted runs."""
     if len(runs) == 1:
         return runs[0][:count]

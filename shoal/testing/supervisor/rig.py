@@ -16,7 +16,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
 from urllib.parse import quote
 
 import psutil
@@ -46,7 +45,7 @@ RESET_TIMEOUT_S = 5.0
 _ALLOWED = ("bind", "cluster-port", "replicaof")
 """Directives that `ctl cluster create` refuses, and that a test may set."""
 
-Command: TypeAlias = tuple[str | int, ...]
+type Command = tuple[str | int, ...]
 _TRUE_TIME: Command = ("DEBUG", "CLOCK-OFFSET", 0)
 NO_FAULT: Command = ("DEBUG", "FAULT", "HEAL")
 

@@ -18,7 +18,7 @@ async def answer(request: Request) -> Reply:
     return Reply(200, "text/plain", text.encode(), {"X-More": "yes"})
 
 
-async def pieces() -> AsyncGenerator[bytes, None]:
+async def pieces() -> AsyncGenerator[bytes]:
     yield b"one "
     yield b"two"
 

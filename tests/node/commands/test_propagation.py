@@ -408,7 +408,7 @@ def test_propagation_matches_redis_server(client, propagated_by_redis, name):
         client.raw(*args)
         theirs = propagated_by_redis(args)
         assert len(propagated) == len(theirs), (line, propagated, theirs)
-        assert all(map(_same, propagated, theirs)), (line, propagated, theirs)
+        assert all(map(_same, propagated, theirs, strict=False)), (line, propagated, theirs)
 
 
 def test_a_claim_of_an_entry_that_is_gone_is_propagated_as_an_acknowledgement(client):

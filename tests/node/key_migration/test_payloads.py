@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import cache
 from itertools import islice
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -28,12 +28,11 @@ from node.key_migration import payloads
 from node.key_migration.payloads import dump_slices, load_slices, portable_slices
 from rdb_files import FileWriter
 
-T = TypeVar("T")
 _STEP_ELEMENTS = 256
 _FIXTURES = Path(__file__).parents[2] / "fixtures" / "rdb"
 
 
-def _run(steps: Generator[None, None, T]) -> tuple[T, int]:
+def _run[T](steps: Generator[None, None, T]) -> tuple[T, int]:
     """The result, and after how many steps."""
     count = 0
     while True:

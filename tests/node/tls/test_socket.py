@@ -68,7 +68,7 @@ class Pair:
         while True:
             try:
                 piece = self.client.read(1 << 16)
-            except (ssl.SSLWantReadError, ssl.SSLZeroReturnError):
+            except ssl.SSLWantReadError, ssl.SSLZeroReturnError:
                 break
             if not piece:
                 break

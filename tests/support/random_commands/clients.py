@@ -209,5 +209,5 @@ def _stays_after_sending(connection: socket.socket, kind: str, data: bytes) -> b
     size = crc32(data) % (len(data) + 1) if kind == LEAVER else len(data)
     try:
         return connection.send(data[:size]) == size and kind != LEAVER
-    except (BlockingIOError, ConnectionError):  # the node reads no more of it, or has dropped it
+    except BlockingIOError, ConnectionError:  # the node reads no more of it, or has dropped it
         return False

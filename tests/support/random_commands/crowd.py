@@ -15,7 +15,6 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 from threading import Barrier
-from typing import TypeVar
 
 from random_commands.clients import EVENTS, POLICIES, SUBSCRIPTIONS, TRACKING, filling, has_exact_copies
 from random_commands.generator import Generator, Step
@@ -23,8 +22,6 @@ from random_commands.nodes import Node
 from random_commands.scripts import with_declared_key
 from random_commands.table import SERVER, commands
 from wire import SETTLED, SETTLED_REPLY, Wire, packed
-
-T = TypeVar("T")
 
 TEAMS = (b"a", b"b", b"c", b"{d}")
 TEAMS_IN_CLUSTER = (b"{a}", b"{b}", b"{c}", b"{d}")
@@ -84,7 +81,7 @@ _UPKEEP = (
 )
 
 
-def at_once(works: Sequence[Callable[[], T]]) -> list[T]:
+def at_once[T](works: Sequence[Callable[[], T]]) -> list[T]:
     """Calls each in a thread of its own; returns their results."""
     start = Barrier(len(works))
 
@@ -96,7 +93,7 @@ def at_once(works: Sequence[Callable[[], T]]) -> list[T]:
         return list(threads.map(run, works))
 
 
-def in_pipelines(rng: random.Random, items: Sequence[T]) -> Iterator[Sequence[T]]:
+def in_pipelines[T](rng: random.Random, items: Sequence[T]) -> Iterator[Sequence[T]]:
     start = 0
     while start < len(items):
         yield items[start : (start := start + rng.choice(_DEPTHS))]

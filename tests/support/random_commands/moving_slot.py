@@ -52,7 +52,7 @@ class Cluster(Nodes):
         cluster = servers.cluster({**WITH_AOF, **IN_CLUSTER, **config})
         primary = cluster.join(cluster.start_node())
         cluster.join(cluster.start_node(), replica_of=primary)
-        other, *shard = map(servers.control, ("other", "primary", "replica"), cluster.nodes)
+        other, *shard = map(servers.control, ("other", "primary", "replica"), cluster.nodes, strict=False)
         super().__init__(servers, *shard, other)
         self.replica.call(b"READONLY")
         self._is_pulled = self._is_moving = False

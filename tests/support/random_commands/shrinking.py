@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _PLAIN = re.compile(rb"[!#-&(-\[\]-~]+")
 _LONGEST_ARGUMENT = 80
 _MOST_ARGUMENTS = 40
 
 
-def shrink(steps: Sequence[T], fails: Callable[[list[T]], object]) -> list[T]:
+def shrink[T](steps: Sequence[T], fails: Callable[[list[T]], object]) -> list[T]:
     """A part of `steps` for which `fails` is still true, and from which no single step can be left out."""
     kept = list(steps)
     chunk = max(len(kept) // 2, 1)

@@ -15,7 +15,7 @@ from random_commands.copies import wait_for_snapshots
 from random_commands.nodes import Node
 from wire import Wire
 
-Taking = Generator[bytes | None, None, None]
+Taking = Generator[bytes | None]
 
 
 def aof_base(node: Node) -> Path:

@@ -83,7 +83,7 @@ class Connection:
 
     def ask(self, requests: Sequence[Request]) -> list[Any]:
         """The parsed replies to a pipeline, none of which may be an error."""
-        return list(map(checked, requests, self.exchange(*requests)))
+        return list(map(checked, requests, self.exchange(*requests), strict=False))
 
     def call(self, *request: bytes | str | int | float) -> Any:
         return self.ask([request])[0]
@@ -99,7 +99,7 @@ class Connection:
         try:
             while True:
                 self.pushes.append(self.next_message())
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             self.open_s = now_s
             return True
         except OSError:

@@ -33,7 +33,7 @@ _HEADER_BYTES = 64 * 1024
 
 async def flushes(
     archive: Archive, times: TimeRange, original_names: Mapping[bytes, bytes]
-) -> AsyncGenerator[Flush, None]:
+) -> AsyncGenerator[Flush]:
     """Oldest first. Raises CtlError."""
     grouper = FlushGrouper()
     async with aclosing(LogReader(archive, times).intervals(Query(original_names))) as intervals:
@@ -102,7 +102,7 @@ class LogReader:
         self._bases: list[tuple[StartingPoint, ShardFile]] = []
         self._stream_dbs: dict[str, int] = {}
 
-    async def intervals(self, query: Query) -> AsyncGenerator[Interval, None]:
+    async def intervals(self, query: Query) -> AsyncGenerator[Interval]:
         streams = await self._map_streams()
         scanner = LogScanner(streams, self._archive.index.periods, query)
         async with aclosing(self._records()) as records:
@@ -112,7 +112,7 @@ class LogReader:
         if interval := scanner.finish():
             yield await self._with_databases(interval)
 
-    async def _records(self) -> AsyncGenerator[Record, None]:
+    async def _records(self) -> AsyncGenerator[Record]:
         time_ms = 0
         try:
             async for record in self._archive.records(self._first):

@@ -112,7 +112,7 @@ class Topology:
             try:
                 with trio.fail_after(PATIENCE_S):
                     view = await self._read(address)
-            except (LinkError, ReplyError, ValueError, trio.TooSlowError):
+            except LinkError, ReplyError, ValueError, trio.TooSlowError:
                 self.reports.pop(node_id, None)
                 self.refresh_soon()
                 return

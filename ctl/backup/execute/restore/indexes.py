@@ -107,7 +107,7 @@ class IndexLoader:
     def _of_catalog(self, data: bytes, *, with_removals: bool) -> list[Argv]:
         try:
             return list(_catalog_commands(data, with_removals))
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             self._outcome.definitions["search indexes"] = "their record is damaged, or of a newer Shoal"
             return []
 

@@ -26,7 +26,6 @@ from collections.abc import (
     Sequence,
 )
 from functools import partial
-from typing import TypeAlias
 
 import trio
 
@@ -80,7 +79,7 @@ IN_THREAD_BYTES = 16 << 20
 EXPIRY_STEP_MS = 60_000
 
 
-Failures: TypeAlias = dict[int, RoutedReply]
+type Failures = dict[int, RoutedReply]
 """The replies other than OK, by the positions of their keys in a batch."""
 _INVERSION = bytes.maketrans(b"\0\1", b"\1\0")
 

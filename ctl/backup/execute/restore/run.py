@@ -245,7 +245,7 @@ async def _read(file: SourceFile, reading: RdbFeeder, meter: TransferMeter) -> N
 
 async def pieces_of(
     path: Path, meter: TransferMeter, start: int = 0, end: int | None = None
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """A file's bytes, or those from `start` to `end`. Raises CtlError where it cannot be read."""
     try:
         async with await trio.open_file(path, "rb") as file:

@@ -106,7 +106,7 @@ async def _restore(
             outcome = await restore(into, backup_source(directory, part), on_progress)
         except BaseExceptionGroup as group:
             raise primary_exception(group) from None
-    except (UnreachableError, StoppedByUserError):
+    except UnreachableError, StoppedByUserError:
         raise
     except CtlError as error:
         raise BackupError(f"{shard.file} cannot be restored: {error.text}") from error

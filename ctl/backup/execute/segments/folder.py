@@ -46,7 +46,7 @@ def read_file(path: Path) -> bytes | None:
     """None if the file does not exist. Raises CtlError."""
     try:
         return path.read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise CtlError(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from error

@@ -19,7 +19,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from ctl.backup.execute.segments.folder import read_file
 from ctl.backup.execute.store import FetchError
@@ -37,7 +36,6 @@ from ctl.backup.plan.archive.segment import NewerFormatError
 from ctl.backup.plan.backup import BackupError
 from ctl.errors import CtlError
 
-T = TypeVar("T")
 Fetch = Callable[[str, str], Awaitable[Path]]
 """Gets a file from a directory of the store, and never from a cache. Raises CtlError."""
 DAMAGED_INDEXES_MAX = 3
@@ -52,7 +50,7 @@ async def latest_catalog(fetch: Fetch, name: str) -> ArchiveCatalog:
     return await search.continue_from(catalog)
 
 
-async def unless_absent(read: Callable[[], Awaitable[T]], fetch: Fetch, known: str) -> T | None:
+async def unless_absent[T](read: Callable[[], Awaitable[T]], fetch: Fetch, known: str) -> T | None:
     """None if `read` fails before and after the store returns an index of `known`. Raises CtlError."""
     with suppress(FetchError):
         return await read()

@@ -173,5 +173,5 @@ def decode_damage(data: bytes) -> list[Damage]:
             Damage(int(each["segment"]), int(each["intact_ms"]), str(each["text"]))
             for each in json.loads(data)
         ]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from ctl.backup.plan.archive.times import Gap
 from ctl.backup.plan.backup import ShardFile
@@ -45,5 +44,5 @@ class Stopped:
     until_ms: int | None
 
 
-Event: TypeAlias = Following | Resynced | Archiving | Gap | Problem | Stopped | ScheduleResult
-OnEvent: TypeAlias = Callable[[Event], None]
+type Event = Following | Resynced | Archiving | Gap | Problem | Stopped | ScheduleResult
+type OnEvent = Callable[[Event], None]

@@ -8,7 +8,6 @@ second, ctl asks every primary for its offset and its slots. A restore replays e
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from ctl.backup.plan.backup import Settings, ShardFile
 
@@ -76,4 +75,4 @@ class Checkpoint:
     gap: str = ""
 
 
-Record: TypeAlias = Chunk | Branch | Resync | Checkpoint | Settings
+type Record = Chunk | Branch | Resync | Checkpoint | Settings

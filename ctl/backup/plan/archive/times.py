@@ -63,7 +63,7 @@ def parse_time(text: str, now_ms: int, index: ArchiveIndex, local_zone: tzinfo |
     first_ms = index.periods[0].first_ms if index.periods else now_ms
     try:
         return parse_calendar_time(text, range(first_ms, now_ms + 1), local_zone)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise UsageError(f"'{one_line(text)}' is not a valid time", f"Write {TIME_FORMS}.") from None
 
 

@@ -16,7 +16,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Generic, TypeVar
 
 from ctl.changes.execute.journal.lock import LockOwner
 from ctl.changes.plan.autopilot_status import (
@@ -48,8 +47,6 @@ REPORTS = "shoal-ctl:autopilot"
 HOLDS = "shoal-ctl:hold"
 REPORT_NODES = 3
 PERMISSIONS = "The user needs the commands ACL, CLIENT, PUBSUB and SUBSCRIBE, and the channels shoal-ctl:*."
-
-Result = TypeVar("Result")
 
 
 class Publisher:
@@ -218,7 +215,7 @@ def _who() -> str:
 
 
 @dataclass(frozen=True)
-class _Answers(Generic[Result]):
+class _Answers[Result]:
     """Results and error replies by node. Unreachable nodes are in neither."""
 
     results: dict[Address, Result] = field(default_factory=dict)
@@ -234,7 +231,7 @@ class _Answers(Generic[Result]):
         raise CtlError(f"cannot {what}: {node}: {text}", PERMISSIONS if text.startswith("NOPERM") else "")
 
 
-async def _ask(
+async def _ask[Result](
     nodes: Iterable[Address], question: Callable[[Address], Awaitable[Result]]
 ) -> _Answers[Result]:
     answers: _Answers[Result] = _Answers()

@@ -130,7 +130,7 @@ class Lease(NamedTuple):
 def _user() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return str(os.getuid())
 
 
@@ -258,7 +258,7 @@ class Lock:
         async with self._busy:
             try:
                 self._record(await self.take())
-            except (LinkError, ReplyError, CtlError):
+            except LinkError, ReplyError, CtlError:
                 return False
         return True
 
@@ -275,7 +275,7 @@ class Lock:
                     self._record(await self.take())
                 else:
                     await self._prolong_key()
-            except (LinkError, ReplyError, CtlError):
+            except LinkError, ReplyError, CtlError:
                 return False
         return not self.lost
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from functools import cache, partial
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import hiredis
 
@@ -39,7 +39,7 @@ class KeyCommands(NamedTuple):
         return [tuple(reader.gets()) for _ in range(self.width * len(keys))]
 
 
-Ask: TypeAlias = Callable[[KeyBatch, KeyCommands], Awaitable[Replies]]
+type Ask = Callable[[KeyBatch, KeyCommands], Awaitable[Replies]]
 
 
 @cache

@@ -53,7 +53,7 @@ class EvictionWatch:
             return
         try:
             _, reply = await self._fleet.pipeline(node, [MARK, ("INFO",)], db=db)
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             return  # sending the keys reports this, or finds the node's successor
         if not isinstance(reply, bytes):
             return

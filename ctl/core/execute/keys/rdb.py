@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from ctl.core.plan.optional_types import ARRAY, EXPIRING_FIELDS
 from node.formats.batches.cutting import can_cut, cut_keys
@@ -81,7 +81,7 @@ class Catalog(NamedTuple):
     data: bytes
 
 
-Item: TypeAlias = KeyBatch | Library | Catalog | ModuleAux
+type Item = KeyBatch | Library | Catalog | ModuleAux
 
 
 class Cutter:

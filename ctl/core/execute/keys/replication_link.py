@@ -103,7 +103,7 @@ class ReplicationLink:
             raise SyncRefusedError(self._node, line.lstrip(b"-").decode(errors="replace")) from None
         self.size_bytes = self._frame.size_bytes
 
-    async def snapshot(self) -> AsyncGenerator[bytes, None]:
+    async def snapshot(self) -> AsyncGenerator[bytes]:
         """Yields the snapshot in chunks. Raises LinkError or SyncRefusedError if it is cut short."""
         assert self._frame is not None, "begin() comes first"
         while not self._frame.ended:
@@ -123,7 +123,7 @@ class ReplicationLink:
         """The error to raise. A node that still answers failed to make the snapshot, or stopped waiting."""
         try:
             await self._fleet.call(self._node, "PING")
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             return lost
         return SyncRefusedError(self._node, "it aborted the transfer; its log says why")
 

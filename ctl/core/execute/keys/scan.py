@@ -103,7 +103,7 @@ class Cursor:
             pending, slots = map(SlotSet.from_ranges, sets)
             targets = {int(slot): str(target) for slot, target in half_done}
             return cls(pending, targets, slots, str(node_id), str(process), int(position))
-        except (ValueError, TypeError, OverflowError, RecursionError):
+        except ValueError, TypeError, OverflowError, RecursionError:
             raise UsageError("invalid cursor", "Search again.") from None
 
     def holders(self, snapshot: ClusterSnapshot) -> dict[str, SlotSet]:

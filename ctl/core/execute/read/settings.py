@@ -77,7 +77,7 @@ async def node_timeout(fleet: Fleet, nodes: Sequence[Address]) -> int:
     for node in nodes:
         try:
             reply = await fleet.call(node, "CONFIG", "GET", "cluster-node-timeout")
-        except (LinkError, ReplyError):
+        except LinkError, ReplyError:
             continue
         if isinstance(reply, list) and len(reply) == 2 and isinstance(reply[1], bytes):
             return int(reply[1])

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from ctl.core.execute.connect.call import checked
 from ctl.core.execute.read.inspection import LINKS
@@ -48,8 +48,8 @@ COMPONENTS_SHOWN = 8
 ENTRY_FIELDS = 1000
 PAGE_CELLS = 4000
 
-Batch: TypeAlias = tuple[list[Row], str | None]
-ReadBatch: TypeAlias = Callable[[str, int], Awaitable[Batch]]
+type Batch = tuple[list[Row], str | None]
+type ReadBatch = Callable[[str, int], Awaitable[Batch]]
 """Reads about so many rows from a position. Also returns the next position, or None at the end."""
 
 

@@ -177,7 +177,8 @@ class KeyScan:
         async def call(*command: bytes | str | int) -> Any:
             return (await connection.pipeline([command], NAME_BYTES))[0]
 
-        options = ("MATCH", self._pattern, *(("TYPE", self._kind) if self._kind else ()))
+        options: tuple[str | bytes, ...] = ("MATCH", self._pattern)
+        options += ("TYPE", self._kind) if self._kind else ()
         async for found in (scan := Scan(call, COUNT_MIN, options, self._cursor.position)):
             names = []
             for name in found:

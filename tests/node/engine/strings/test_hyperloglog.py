@@ -36,7 +36,9 @@ def test_a_union_has_the_greatest_of_each_register(client: Any, seed: int) -> No
         client.call("SET", number, dense(ranks))
         assert client.call("PFDEBUG", "GETREG", number) == ranks
     client.call("PFMERGE", "union", *range(len(several)))
-    assert client.call("PFDEBUG", "GETREG", "union") == list(map(max, *several, [0] * REGISTERS))
+    assert client.call("PFDEBUG", "GETREG", "union") == list(
+        map(max, *several, [0] * REGISTERS, strict=False)
+    )
 
 
 def test_a_union_may_be_of_many_of_either_form(client: Any) -> None:
@@ -48,7 +50,7 @@ def test_a_union_may_be_of_many_of_either_form(client: Any) -> None:
         client.call("PFADD", f"few:{number}", *added)
     keys = [*range(70), *(f"few:{number}" for number in range(70))]
     client.call("PFMERGE", "union", *keys)
-    expected = list(map(max, *several, client.call("PFDEBUG", "GETREG", "all")))
+    expected = list(map(max, *several, client.call("PFDEBUG", "GETREG", "all"), strict=False))
     assert client.call("PFDEBUG", "GETREG", "union") == expected
     assert client.call("PFCOUNT", *keys) == client.call("PFCOUNT", "union")
 

@@ -79,7 +79,7 @@ def test_random_expressions_are_met_as_in_redis(
             ):
                 try:
                     found.append(call(expression))
-                except (redis.ResponseError, hiredis.ReplyError):
+                except redis.ResponseError, hiredis.ReplyError:
                     found.append("refused")
             assert found[0] == found[1], expression
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.search.index.languages import language_numbers, stemmer_of
 
-# A language, then words, each with its stem by PyStemmer 3.1.0. Most are from Snowball's test vocabularies.
+# A language, then words, each with its recorded stem. Most are from Snowball's test vocabularies.
 RECORDED = """
 arabic عصائبهن عصايب فاطلياهما فاطلي
 armenian քննարկելու քննարկ կոֆեինի կոֆե
@@ -14,6 +14,7 @@ czech hrobek hrobk křesťanů křesťan
 danish hverandres hverandr absaloms absalom
 dutch gevreesde vrees neergezet neerzet
 dutch_porter belemmeren belemmer toéklonk toeklonk
+earlymodernenglish loveth love speakest speak
 english pedestal pedest seducer seduc
 esperanto helgriza helgriz instruiĝo instruiĝ
 estonian peetud peetu mõnede mõne
@@ -41,6 +42,7 @@ spanish reflejó reflej tatuajes tatuaj
 swedish glittrade glittr gården gård
 tamil யூக்ளிடால் யூக்ளி வெள்ளீய வெள்ளி
 turkish gelecektir gelecek biribirine biribir
+ukrainian книжками книжк працювали працюв
 yiddish שװינדל שװינד אַרכיװן ארכיװ
 """
 

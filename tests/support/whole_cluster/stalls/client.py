@@ -47,7 +47,9 @@ def transaction(calls: Sequence[Call], *, may_abort: bool = False) -> Call:
     def fits(replies: Any) -> bool:
         if not isinstance(replies, list):
             return replies is None and may_abort
-        return len(replies) == len(calls) and all(map(lambda call, each: call.fits(each), calls, replies))
+        return len(replies) == len(calls) and all(
+            map(lambda call, each: call.fits(each), calls, replies, strict=False)
+        )
 
     requests = [["MULTI"], *(call.requests[0] for call in calls), ["EXEC"]]
     shards = frozenset().union(*(call.shards for call in calls))

@@ -129,7 +129,7 @@ def _with_times_of(ours: Any, theirs: Any) -> Any:
     if isinstance(ours, dict):
         return {name: _with_times_of(ours.get(name), value) for name, value in theirs.items()}
     if isinstance(ours, list | tuple) and len(ours) == len(theirs):
-        parts = map(_with_times_of, ours, theirs)
+        parts = map(_with_times_of, ours, theirs, strict=False)
         return Key(*parts) if isinstance(ours, Key) else type(ours)(parts)
     is_time = isinstance(ours, int) and 10**12 < theirs < FAR_MS.start
     return ours if is_time and abs(ours - theirs) < APART_MS // 4 else theirs
