@@ -54,3 +54,12 @@ def sync_directory(path: AnyPath) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def exists(path: str | os.PathLike[str]) -> bool:
+    """Raises OSError where `Path.exists` would take a file that cannot be reached for a missing one."""
+    try:
+        os.stat(path)
+    except FileNotFoundError, NotADirectoryError:
+        return False
+    return True

@@ -92,7 +92,8 @@ int fdatasync(int fd) {
 int open64(const char *path, int flags, int mode) {
     static char own_id[4200];
     const char *name = strrchr(path, '/');
-    if (name && !strcmp(name, "/nodes.conf")) sprintf(own_id, "%.*s/boot_id", (int) (name - path), path);
+    if (name && !strcmp(name, "/nodes.conf") && flags & O_CREAT) /* a node, not ctl */
+        sprintf(own_id, "%.*s/boot_id", (int) (name - path), path);
     if (!strcmp(path, "/proc/sys/kernel/random/boot_id") && !access(own_id, F_OK)) path = own_id;
     return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }

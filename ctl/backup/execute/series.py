@@ -26,6 +26,7 @@ from ctl.backup.execute.store import ObjectStore
 from ctl.backup.plan.backup import MANIFEST, BackupError
 from ctl.backup.plan.series import PARTLY_REMOVED, RECORD, BackupStatus, SavedBackup
 from ctl.errors import CtlError, UsageError
+from node.base.files import exists
 
 LOCK = ".lock"
 _ADDING, _WAIT = "adding a backup", "Wait for it to finish."
@@ -83,8 +84,8 @@ def require_unlocked(folder: Path) -> None:
 
 def is_folder_of_backups(path: Path) -> bool:
     """Earlier releases could begin a series inside a single backup, which is then the older."""
-    if (path / MANIFEST).exists():
-        return (path / LOCK).exists() and any(each.manifest.number for each in read_all(path)[0])
+    if exists(path / MANIFEST):
+        return exists(path / LOCK) and any(each.manifest.number for each in read_all(path)[0])
     return path.is_dir() and any(read_all(path))
 
 
@@ -99,9 +100,9 @@ def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
         if (folder / name).is_symlink() and Path(os.path.realpath(folder / name)).parent == folder.resolve():
             continue  # a second name, such as `latest`
         try:
-            if (folder / name / MANIFEST).exists():
+            if exists(folder / name / MANIFEST):
                 found.append(_read_backup(folder / name))
-            elif (folder / name / RECORD).exists() or (folder / name / "shard-00.rdb").exists():
+            elif exists(folder / name / RECORD) or exists(folder / name / "shard-00.rdb"):
                 wrong.append(f"{name}: {MANIFEST} is missing")
         except OSError as error:
             if name != "lost+found":
@@ -114,7 +115,7 @@ def read_all(folder: Path) -> tuple[list[SavedBackup], list[str]]:
 def _read_backup(directory: Path) -> SavedBackup:
     """One that lacks a file has failed. The record is read last, since an upload writes it first."""
     manifest = read_manifest(directory)
-    missing = [shard.file for shard in manifest.shards if not (directory / shard.file).exists()]
+    missing = [shard.file for shard in manifest.shards if not exists(directory / shard.file)]
     record = read_record(directory)
     if missing and not (record.stored or record.failure):
         record = record.after_check(f"{missing[0]} is missing")
@@ -192,7 +193,7 @@ async def doubt_about(folder: Path, taken: SavedBackup, store: ObjectStore) -> s
 
 def is_here(folder: Path, taken: SavedBackup) -> bool:
     """Whether the backup's files are in the folder, not only in a store."""
-    return all((folder / taken.name / shard.file).exists() for shard in taken.manifest.shards)
+    return all(exists(folder / taken.name / shard.file) for shard in taken.manifest.shards)
 
 
 def drop_files(folder: Path, taken: SavedBackup) -> None:

@@ -27,6 +27,7 @@ from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, from_json
 from ctl.backup.plan.series import SavedBackup
 from ctl.core.execute.connect.shell import run_shell
 from ctl.errors import CtlError, UsageError
+from node.base.files import exists
 
 FILE_TIMEOUT_S = 3600.0
 SPARE_BYTES = 1 << 20
@@ -150,7 +151,7 @@ class ObjectStore:
         variables = {"BACKUP_NAME": f"{name}/{file}", **({"BACKUP_FILE": str(path)} if path else {})}
         what = f"the command to {verb} {name}/{file}"
         await run_shell(command, variables, what, timeout_s=self.timeout_s)
-        if path is not None and not await trio.Path(path).exists():
+        if path is not None and not await trio.to_thread.run_sync(exists, path):
             raise CtlError(f"{what} succeeded, but there is no file {path}")
 
 

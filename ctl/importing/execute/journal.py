@@ -35,7 +35,7 @@ from ctl.errors import CtlError
 from ctl.importing.plan import History
 from ctl.snapshot import ClusterSnapshot
 from ctl.sources.plan.origin import DataSource
-from node.base.files import replacing
+from node.base.files import exists, replacing
 from node.formats.batches.keys import KeyBatch
 from node.formats.batches.names import NameTable
 
@@ -128,14 +128,14 @@ class ImportJournal:
 
     def users(self) -> dict[str, list[str]]:
         """For each, the run IDs of the source's primaries when it was copied."""
-        return dict(self._read(self._users_path)) if self._users_path.exists() else {}
+        return dict(self._read(self._users_path)) if exists(self._users_path) else {}
 
     def record_users(self, users: Mapping[str, list[str]]) -> None:
         self._replace(self._users_path, users.items())
 
     def histories(self) -> list[History]:
         """Empty for the journal of an earlier version."""
-        if not self._histories_path.exists():
+        if not exists(self._histories_path):
             return []
         records = self._read(self._histories_path)
         return [History(*record) for record in records if len(record) == len(History._fields)]
@@ -143,7 +143,7 @@ class ImportJournal:
     @property
     def predates_marks(self) -> bool:
         """Whether an earlier version has left it, which did not mark the import mode that it turned on."""
-        return self.exists and not self.is_finished and not self._histories_path.exists()
+        return self.exists and not self.is_finished and not exists(self._histories_path)
 
     def record_histories(self, histories: Iterable[History]) -> None:
         self._replace(self._histories_path, histories)

@@ -72,6 +72,7 @@ from ctl.sources.execute.pauses import without_transactions
 from ctl.sources.plan.origin import STALE, DataSource
 from ctl.text import count, listed, name_of
 from ctl.verify.plan import Difference
+from node.base.files import exists
 from node.formats.batches.names import NameTable
 from node.resp.client import LinkError
 
@@ -358,7 +359,7 @@ class SyncSession:
             self._require_journal()
 
     def _require_journal(self) -> None:
-        if self._job.has_copied and not self._journal.path.exists():
+        if self._job.has_copied and not exists(self._journal.path):
             raise CtlError("the import's journal is gone, so another import may have cut over meanwhile")
 
     async def _close_target(self) -> None:

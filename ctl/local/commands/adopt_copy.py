@@ -27,6 +27,7 @@ from ctl.local.execute import ports
 from ctl.local.execute.adopt import AdoptedNode, adopt_folders, adopt_local, without_data
 from ctl.local.execute.cluster import LocalCluster
 from ctl.membership.execute.create import ip_of
+from node.base.files import exists
 
 SAME_PORTS = (
     "The copy has the ports of its stopped original, whose clients would reach it. "
@@ -84,7 +85,7 @@ def command(
     confirm(f"Give {plural(len(chosen), 'node')} in {directory} new IDs?", yes=yes, as_json=as_json)
     made, adopted = adopt_local(cluster, address, chosen)
     next_steps = [f"Start: ctl cluster start --dir {shlex.quote(str(made.directory))}"]
-    if cluster.copied_from and cluster.copied_from.exists() and made.addresses == cluster.addresses:
+    if cluster.copied_from and exists(cluster.copied_from) and made.addresses == cluster.addresses:
         next_steps.insert(0, SAME_PORTS)
     if empty := without_data(made):
         next_steps.insert(0, f"{plural(len(empty), 'node', 'has')} no data files: {EMPTY}")

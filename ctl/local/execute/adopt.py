@@ -35,7 +35,7 @@ from ctl.local.execute.node_files import (
 )
 from ctl.local.execute.proxy_port import ports_for_copy
 from ctl.local.plan.new_ids import new_id, own_id, renew
-from node.base.files import replacing
+from node.base.files import exists, replacing
 
 ADOPTED_USERS = "adopted.acl"
 SUFFIX = ".adopted"
@@ -119,7 +119,7 @@ def _own_nodes_file(cluster: LocalCluster, node: LocalNode) -> Path:
     if not cluster.has_files(node):
         return home / NODES_CONF
     path = nodes_file(home, _directives(cluster, node))
-    if _is_shared(cluster, node, nodes_file) or not path.exists():
+    if _is_shared(cluster, node, nodes_file) or not exists(path):
         return home / path.name
     return path
 
@@ -151,7 +151,7 @@ def _with_own_users(cluster: LocalCluster, node: LocalNode, text: str) -> str:
     """
     home = cluster.node_directory(node)
     users = users_file(home, _directives(cluster, node))
-    if users is None or users.resolve().is_relative_to(cluster.directory.resolve()) or not users.exists():
+    if users is None or users.resolve().is_relative_to(cluster.directory.resolve()) or not exists(users):
         return text
     put(home / ADOPTED_USERS, read_text(users))
     return re.sub(r"(?im)^ *aclfile .*\n", "", text) + f"aclfile {ADOPTED_USERS}\n"  # after any include
@@ -240,7 +240,7 @@ def _check_directories(old: LocalCluster, new: LocalCluster) -> None:
         if old.copied_from and home.resolve() == (old.copied_from / home.name).resolve():
             raise CtlError(f"{home} links to the original's own directory", COPY_FILES)
     for home in map(new.node_directory, new.nodes):
-        if home not in known and home.exists():
+        if home not in known and exists(home):
             raise CtlError(f"{home} already exists and belongs to no node", "Give another --base-port.")
 
 

@@ -53,7 +53,7 @@ from ctl.local.plan.log_lines import parse_line
 from ctl.node_names import Identity, matching
 from ctl.snapshot import FEW_NODES, Address, Expected, parse_info
 from ctl.text import listed
-from node.base.files import PRIVATE, replace_file
+from node.base.files import PRIVATE, exists, replace_file
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
 STATE_FILE = "cluster.json"
@@ -145,13 +145,13 @@ class LocalCluster:
         home = self.node_directory(node)
         with suppress(CtlError, OSError):
             path = nodes_file(home, read_directives(self.conf_path(node)))
-            if not self.copied_from and path.exists():
+            if not self.copied_from and exists(path):
                 return path
         return home / NODES_CONF
 
     def has_files(self, node: LocalNode) -> bool:
         """Whether the node can be started: its directory may have been removed."""
-        return self.conf_path(node).exists()
+        return exists(self.conf_path(node))
 
     def log_path(self, node: LocalNode) -> Path:
         return self.node_directory(node) / "node.log"
@@ -326,7 +326,7 @@ def _cannot(what: str, path: str, error: OSError) -> CtlError:
 def _original(directory: Path, record: dict[str, Any]) -> Path | None:
     """Another directory with a record, if this one's record or nodes name it."""
     for home in map(Path, filter(None, (record.get("directory"), _directory_in_conf(directory, record)))):
-        if home != directory and (home / STATE_FILE).exists() and not home.samefile(directory):
+        if home != directory and exists(home / STATE_FILE) and not home.samefile(directory):
             return home
     return None
 
@@ -382,7 +382,7 @@ def save_credentials(cluster: LocalCluster) -> None:
 def _recorded(cluster: LocalCluster) -> Iterator[LocalCluster]:
     """The record as it is now, under a lock. Raises CtlError."""
     path = cluster.directory / STATE_FILE
-    if not path.exists():
+    if not exists(path):
         yield cluster
         return
     try:
@@ -444,7 +444,7 @@ def prepare(
     """
     directory = directory.absolute()
     nodes = tuple(LocalNode(port) for port in ports)
-    made_directory = not directory.exists()
+    made_directory = not exists(directory)
     cluster = LocalCluster(directory, host, tuple(server), nodes, "creating", made_directory, credentials)
 
     def text_of(node: LocalNode) -> str:
@@ -463,7 +463,7 @@ def lay_out(cluster: LocalCluster, text_of: Callable[[LocalNode], str]) -> None:
     Raises CtlError if a node's directory already exists or cannot be created.
     """
     for node in cluster.nodes:
-        if cluster.node_directory(node).exists():
+        if exists(cluster.node_directory(node)):
             raise CtlError(
                 f"{cluster.node_directory(node)} already exists and belongs to no cluster that ctl knows",
                 "Give another --dir, or move it away.",

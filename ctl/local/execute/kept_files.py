@@ -29,6 +29,7 @@ from ctl.local.execute.node_files import (
 from ctl.local.execute.stop_record import has_stopped_cleanly, info_of
 from ctl.local.execute.survivors import require_surviving_others
 from ctl.snapshot import Address, keys_by_database
+from node.base.files import exists
 from node.formats.kept_names import KEPT_PREFIXES
 
 
@@ -115,12 +116,12 @@ async def _keep_replica(cluster: LocalCluster, node: LocalNode, fleet: Fleet, on
         path = data_paths(conf)[0]
     elif kind == "snapshot" and dict(read_directives(conf)).get("save") in ('""', "''", ""):
         return  # a snapshot is left over from a full sync
-    if not path.exists():
+    if not exists(path):
         return
     places = [path.with_name(prefix + path.name) for prefix in KEPT_PREFIXES]
     kept = copy = keep_copy(path)
     if copy not in places:
-        kept = next((place for place in places if not place.exists()), places[-1])
+        kept = next((place for place in places if not exists(place)), places[-1])
         shutil.rmtree(kept, ignore_errors=True)
         try:
             copy.replace(kept)

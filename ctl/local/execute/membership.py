@@ -24,6 +24,7 @@ from ctl.local.execute.node_files import (
     working_directory,
 )
 from ctl.local.execute.ports import CLUSTER, SENTINELS, SERVERS, taken
+from node.base.files import exists
 
 # Directives that `render` writes itself, or that are specific to one node.
 OF_ONE_NODE = frozenset(
@@ -48,9 +49,8 @@ def free_ports(cluster: LocalCluster, *, is_sentinel: bool = False) -> Iterator[
     use = CLUSTER if not cluster.watched else SENTINELS if is_sentinel else SERVERS
     kin = cluster.sentinels if is_sentinel else cluster.servers
     for port in range(max((node.port for node in kin), default=use.default - 1) + 1, use.port_max + 1):
-        if (
-            not taken(cluster.host, port, 1, has_bus=use.has_bus)
-            and not (cluster.directory / str(port)).exists()
+        if not taken(cluster.host, port, 1, has_bus=use.has_bus) and not exists(
+            cluster.directory / str(port)
         ):
             yield port
 

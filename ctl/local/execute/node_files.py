@@ -21,7 +21,7 @@ from ctl.core.execute.read.gather import refused
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.local.execute.node_conf import Directive, unquoted
 from ctl.snapshot import Address
-from node.base.files import replace_file
+from node.base.files import exists, replace_file
 from node.base.text_files import TextError, decoded
 from node.resp.client import LinkError, ReplyError
 
@@ -100,7 +100,7 @@ def users_file(home: Path, directives: Sequence[Directive]) -> Path | None:
     name = unquoted(dict(directives).get("aclfile", ""))
     used = working_directory(home, directives)
     is_home = used.name == home.name  # the `dir` of a moved or copied node names its former place
-    return (home if is_home and (home / name).exists() else used) / name if name else None
+    return (home if is_home and exists(home / name) else used) / name if name else None
 
 
 def settings_files(conf: Path) -> list[Path]:
@@ -180,7 +180,7 @@ def loaded_path(conf: Path) -> tuple[str, Path]:
     """`snapshot` or `AOF`, and the file or folder that the node loads. Before Redis 7, an AOF is one file."""
     snapshot, folder, aof = data_paths(conf)
     kind = loaded_file(read_directives(conf)).partition(" ")[0]
-    return kind, snapshot if kind == "snapshot" else aof if aof.exists() else folder
+    return kind, snapshot if kind == "snapshot" else aof if exists(aof) else folder
 
 
 def files_in(path: Path) -> list[Path]:
@@ -233,7 +233,7 @@ class FormerFiles:
         """Keeps what the node has loaded. Returns a note on that copy; empty if there is none."""
         kept = self._keep_aof() if self._aof_sizes else None
         with suppress(CtlError):
-            if kept is None and self._snapshot.exists():
+            if kept is None and exists(self._snapshot):
                 kept = keep_copy(self._snapshot)
         return f"The earlier data of {node} is kept as {kept}." if kept else ""
 
@@ -308,7 +308,7 @@ def _copy(source: Path, target: Path) -> None:
             if source.is_dir():
                 shutil.rmtree(target, ignore_errors=True)
                 shutil.copytree(source, target)
-            elif source.exists():
+            elif exists(source):
                 shutil.copy(source, target)
             return
         except OSError as error:
@@ -330,8 +330,8 @@ class DataFiles:
 
     def set_aside(self) -> bool:
         """Returns whether there were any files. A second call keeps the files that the first set aside."""
-        there = [name for name in self._names if (self._home / name).exists()]
-        if there and self._aside.exists():
+        there = [name for name in self._names if exists(self._home / name)]
+        if there and exists(self._aside):
             self._remove(there)
         elif there:
             self._move(there, self._home, self._aside)
@@ -339,8 +339,8 @@ class DataFiles:
 
     def bring_back(self) -> None:
         """Restores the files that were set aside, if any."""
-        if self._aside.exists():
-            self._remove([name for name in self._names if (self._home / name).exists()])
+        if exists(self._aside):
+            self._remove([name for name in self._names if exists(self._home / name)])
             self._move([path.name for path in self._aside.iterdir()], self._aside, self._home)
             self.forget()
 

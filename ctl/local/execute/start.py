@@ -36,6 +36,7 @@ from ctl.membership.plan.create import meet_command
 from ctl.roles.plan.durable import unacknowledged
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from ctl.text import count
+from node.base.files import exists
 from node.resp.client import LinkError, ReplyError, TlsFailed
 
 EXIT_WITHIN_S = 10.0
@@ -209,7 +210,7 @@ async def drop_lost(cluster: LocalCluster, snapshot: ClusterSnapshot) -> None:
     """Removes the nodes from the record that have no process, no directory and no place in the cluster."""
     members = {member.address for member in snapshot.members}
     for node in cluster.nodes:
-        if not (cluster.address(node) in members or node.running or cluster.node_directory(node).exists()):
+        if not (cluster.address(node) in members or node.running or exists(cluster.node_directory(node))):
             await end_node(cluster, node.port, remove=True)
 
 

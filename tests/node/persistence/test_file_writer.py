@@ -81,7 +81,6 @@ async def running(node: Any, client: Any, nursery: trio.Nursery) -> AsyncIterato
     client.call("SET", "k", "first")
     client.call("SAVE")
     yield
-    await wait_until_async(lambda: not node.aof.writer.syncing)
     node.aof.close()
     node.saving.close()
 

@@ -37,6 +37,7 @@ from ctl.backup.plan.archive.segment import DAMAGED, SegmentCodec, segment_name
 from ctl.backup.plan.backup import MANIFEST, BackupError, Manifest, ShardFile
 from ctl.core.execute.connect.polling import Polling
 from ctl.errors import CtlError, UsageError
+from node.base.files import exists
 
 CATCH_UP_S = 3.0
 
@@ -170,7 +171,7 @@ class _Copies:
         link = self._path(self._directory, f"local-{path.parent.name}", path.name)
         with suppress(OSError):  # linked before, gone, or no hard link is possible
             os.link(path, link)
-        return next((each for each in (link, path) if each.exists()), None)
+        return next((each for each in (link, path) if exists(each)), None)
 
     def discard(self) -> None:
         while self._complete:

@@ -47,6 +47,7 @@ from ctl.backup.plan.archive.index import CHANGES, ArchiveIndex, Damage, Startin
 from ctl.backup.plan.archive.segment import segment_name
 from ctl.errors import CtlError
 from ctl.text import count
+from node.base.files import exists
 
 Report = Callable[[str], None]
 PADDING_BYTES = 251
@@ -110,7 +111,7 @@ class SealedSegments:
 
     async def _upload_segment(self, segment: int) -> None:
         for file in self.catalog.files_of(segment):
-            if await trio.Path(self._directory / file).exists():
+            if await trio.to_thread.run_sync(exists, self._directory / file):
                 await self._store.put_file(self.catalog.name, file, self._directory / file)
             else:  # waiting for it would keep all later changes out of the store
                 self._report(f"{CHANGES}/{file} is missing, and was not stored.")
@@ -119,7 +120,7 @@ class SealedSegments:
                         self._record_loss([segment], self.catalog.stored_ms, f"{CHANGES}/{file} is missing")
 
         last = self._directory / segment_name(segment)
-        if not self._is_store_checked and await trio.Path(last).exists():
+        if not self._is_store_checked and await trio.to_thread.run_sync(exists, last):
             await self._store.require_copy(self.catalog.name, last)
             self._is_store_checked = True
 
@@ -131,7 +132,7 @@ class SealedSegments:
 
     async def _upload_index(self, catalog: ArchiveCatalog) -> None:
         await self.commit(lambda latest: latest)  # or the folder would pass for an old copy of the store
-        if await trio.Path(self._next_index_path()).exists():
+        if await trio.to_thread.run_sync(exists, self._next_index_path()):
             await self._put_next_index()  # it may be there in part, and no number gets two contents
         points = [
             each for each in await self._usable_points(catalog.index) if each.segment >= self.lost_before
@@ -335,7 +336,7 @@ class SealedSegments:
 
     async def _first_kept(self, index: ArchiveIndex, since_ms: int) -> StartingPoint | None:
         """Its backup replaces the changes before it, so it is read first."""
-        present = [each for each in index.starting_points if (self._folder / each.backup).exists()]
+        present = [each for each in index.starting_points if exists(self._folder / each.backup)]
         usable = await self._usable_points(index)
         while (point := oldest_needed(present, usable, since_ms)) and point in present[1:]:
             saved = next((each for each in read_all(self._folder)[0] if each.name == point.backup), None)
