@@ -85,7 +85,7 @@ def shared(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
     """Lists the cluster's users and directives without their values, and whether this node has the same."""
     settings, rows = access.settings, []
     local, errors = settings.local, settings.local.errors()
-    for name, entry in sorted(local.values().items()):
+    for name, entry in sorted(local.listed().items()):
         kind, _, subject = name.partition(" ")
         texts = {"kind": kind, "name": subject, "author": entry.author, "node": entry.node_id}
         texts |= {"state": local.state_of(name), "error": errors.get(name, "")}

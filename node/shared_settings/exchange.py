@@ -233,4 +233,5 @@ class Exchange:
         is_done = self.is_like(message) or (
             message.only_if and message.entries.items() <= local.entries.items()
         )
-        return _encode(self.message_of({} if is_done else local.entries), peer.key)
+        keys = local.keys_since(message.digest) if message.standing == self.standing else None
+        return _encode(self.message_of({} if is_done else keys or local.entries), peer.key)

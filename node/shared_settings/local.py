@@ -37,6 +37,7 @@ from node.shared_settings.entries import (
 from node.shared_settings.saved import SavedSettings
 
 RETRY_S = 10.0
+KEY_CHANGES_KEPT = 4
 LOADING = "the node is loading"
 REQUIREPASS, DEFAULT_USER = name_of(DIRECTIVE, b"requirepass"), name_of(USER, DEFAULT)
 
@@ -60,6 +61,7 @@ class LocalSettings:
         self._node_id = node_id
         self._is_loading = is_loading
         self._key_names = {name for name in saved.entries if parts_of(name)[0] == KEY}
+        self._keys_since: dict[str, Entries] = {}
         self.has_others_users = False  # another node's change of a user has arrived
         self.has_started = False  # the first load has ended
         self.digest = digest(saved.entries)
@@ -87,6 +89,10 @@ class LocalSettings:
         names = sorted(self._key_names, key=lambda name: self.entries[name].version, reverse=True)
         return {name: self.entries[name] for name in names}
 
+    def keys_since(self, earlier_digest: str) -> Entries | None:
+        """All that a node with this digest lacks, if that is only the last changes of keys."""
+        return self._keys_since.get(earlier_digest)
+
     def entries_for(self, values: Mapping[str, str | None], *, author: str) -> Entries:
         now_ns = max([time.time_ns(), *[entry.time_ns + 1 for entry in self.keys().values()]])
         return changed(self.entries, values, now_ns=now_ns, node_id=self._node_id(), author=author)
@@ -108,6 +114,9 @@ class LocalSettings:
         if not (won := news(saved.entries, offered)):
             return
         saved.files.read()
+        is_of_keys = all(parts_of(name)[0] == KEY for name in won)
+        earlier = [*self._keys_since.items(), (self.digest, {})][-KEY_CHANGES_KEPT:] if is_of_keys else []
+        self._keys_since = {before: entries | won for before, entries in earlier}
         self.digest = digest_after(self.digest, saved.entries, won)
         saved.entries |= won
         touched = [*won, *saved.pending, DEFAULT_USER]
@@ -143,7 +152,7 @@ class LocalSettings:
     def forget(self) -> None:
         """For a node that leaves its cluster. Its running users and settings last until it restarts."""
         self.saved.entries, self.saved.held, self.saved.pending = {}, {}, {}
-        self.digest, self._key_names = digest({}), set()
+        self.digest, self._key_names, self._keys_since = digest({}), set(), {}
         self._changed()
 
     def retry(self) -> None:
@@ -297,6 +306,16 @@ class LocalSettings:
             name: entry
             for name, entry in self.entries.items()
             if entry.value is not None and parts_of(name)[0] != KEY
+        }
+
+    def listed(self) -> Entries:
+        """Like `values`, without the deleted users that this node does not have."""
+        running = {name_of(USER, name) for name in self._acl.users}
+        return {
+            name: entry
+            for name, entry in self.entries.items()
+            if entry.value or (entry.value is not None and (name in running or not name.startswith(USER)))
+            if not name.startswith(KEY)
         }
 
     def errors(self) -> dict[str, str]:

@@ -118,10 +118,10 @@ class Peers:
             async with trio.open_nursery() as asking:
                 for _ in members[:START_ASKS]:
                     asking.start_soon(ask)
-        if was_refused and not (has_merged or self._keyring.keys):
+        if was_refused and not has_merged:
             raise LockedOutError(
-                "This node has neither the key of its cluster nor the present password of an administrator, "
-                "so it cannot fetch the users. Put that password into its configuration, and start it again."
+                "This node has neither the present key of its cluster nor an administrator's password, "
+                "so it cannot fetch the users. Put such a password into its configuration, and restart it."
             )
         self._caught_up_s = time.monotonic()
 
@@ -239,7 +239,8 @@ class Peers:
 
     async def _equalize(self, member: Member) -> None:
         async with aclosing(await self._exchange.connect(member)) as connection:
-            await connection.equalize()
+            heard = self._heard.get(member.node_id)
+            await connection.equalize(heard and self._local.keys_since(heard.digest))
 
     async def run(self) -> None:
         """The task; runs until cancelled."""

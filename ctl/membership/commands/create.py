@@ -31,7 +31,8 @@ from ctl.core.commands.durations import Duration
 from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.core.execute.read.inspection import inspection_of
 from ctl.core.execute.read.sharing import require_admitted
-from ctl.core.plan.engines import check_compatible
+from ctl.core.execute.read.users import unite_users
+from ctl.core.plan.engines import check_compatible, uses_key
 from ctl.core.plan.proxy import proxy_directives
 from ctl.core.plan.steps import Note, OnEvent
 from ctl.core.render.progress import progress_with_notes
@@ -58,7 +59,7 @@ from ctl.roles.plan.durable import POLICY, durable_directives
 from ctl.roles.plan.voters import check_write_alone
 from ctl.slots.plan.one_shard import NODES, ONE_SHARD, PROXY_PORT, require_one_primary
 from ctl.slots.plan.unsharded import require_agreement
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, NodeView, server_name
 
 DIRECTIVES = "ctl.directives"
 LOCAL_ONLY = (
@@ -405,10 +406,16 @@ async def _plan(
         require_agreement(combined)
         require_one_primary(nodes, len(layout.shards), f"Give --replicas {with_data - 1}.")
         drift = differences(await inspection_of(fleet, combined, count_keys=False))
+        if _shares_users(nodes) and any("ACL user" in note for note in drift):
+            drift.append("All nodes get the users that only some have. Of differing rules, one node's win.")
         followers = [each.address for shard in layout.shards for each in shard.replicas]
         lost = await own_libraries(fleet, followers, [shard.primary.address for shard in layout.shards])
         drift += (f"{node} loses its function library {name} as a replica." for node, name in lost.items())
         return replace(layout, notes=(*layout.notes, *drift))
+
+
+def _shares_users(nodes: Sequence[NodeView]) -> bool:
+    return all(uses_key(server_name(node.info)) for node in nodes)
 
 
 async def _join(
@@ -416,6 +423,8 @@ async def _join(
 ) -> ClusterSnapshot:
     async with Fleet(credentials) as fleet:  # another cluster may have taken a node during the question
         await ask_empty(fleet, [node.address for node in layout.nodes])
+        if _shares_users(layout.nodes):
+            await unite_users(fleet, layout.nodes)
     try:
         return await join(layout, credentials, on_event, timeout_s=timeout_s)
     except trio.Cancelled:

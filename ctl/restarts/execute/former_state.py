@@ -21,6 +21,7 @@ from ctl.core.execute.connect.polling import Polling
 from ctl.core.execute.read.settings import readable_settings
 from ctl.core.execute.read.sharing import shares_users
 from ctl.core.execute.read.users import delete_users, give_users, reported_users, save, users_of
+from ctl.core.plan.engines import BUS_PROTECTION
 from ctl.errors import CtlError, UnreachableError
 from ctl.health.plan.findings.drift import GRAVE, OWN, SECRET, is_alias
 from ctl.inspection import PAUSE_USER
@@ -98,7 +99,8 @@ def require_same_file(node: str, written: str, loaded: str, then: str) -> None:
 def settings_notes(view: NodeView, former: FormerSettings, now: Mapping[str, str]) -> list[str]:
     """Reports the changed settings. Another version has other defaults, so only grave ones count there."""
     is_same = server_name(former.info) == server_name(view.info)
-    names = (name for name in changed_settings(former.values, now) if is_same or GRAVE.fullmatch(name))
+    changed = changed_settings(former.values, now)
+    names = (name for name in changed if is_same or (GRAVE.fullmatch(name) and name != BUS_PROTECTION))
     values = ", ".join(
         f"{n} {'(not shown)' if SECRET.fullmatch(n) else quoted(former.values[n])}" for n in names
     )

@@ -13,7 +13,7 @@ from ctl.core.execute.read.gather import refused
 from ctl.core.plan.engines import keeps_import_mode
 from ctl.errors import CtlError, UnreachableError
 from ctl.inspection import user_digest
-from ctl.snapshot import Address, parse_info, server_name
+from ctl.snapshot import Address, NodeView, parse_info, server_name
 from node.resp.client import LinkError, Reply, ReplyError
 
 
@@ -131,3 +131,11 @@ def _value(reply: Reply) -> str:
     """The value in a reply to CONFIG GET of one directive."""
     items: Iterable[Reply] = reply if isinstance(reply, list) else ()
     return next((item.decode(errors="replace") for item in list(items)[1:2] if isinstance(item, bytes)), "")
+
+
+async def unite_users(fleet: Fleet, nodes: Sequence[NodeView]) -> None:
+    """Gives each node the users that only others have. One node's become those of a new cluster."""
+    found = await reported_users(fleet, [node.address for node in nodes])
+    rare = {name: users[name] for users in found for name in users if any(name not in each for each in found)}
+    for node in nodes if rare else ():
+        await give_users(fleet, node.address, server_name(node.info), rare)

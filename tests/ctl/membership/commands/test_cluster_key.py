@@ -74,24 +74,53 @@ def test_a_new_node_with_another_password_is_named(ctl: Any, create: Create, sta
     assert "Start it with the same user and password as the members" in " ".join(said.split())
 
 
-def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(ctl: Any, create: Create) -> None:
+@pytest.mark.parametrize("has_former_key", [False, True])
+def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(
+    ctl: Any, create: Create, has_former_key: bool
+) -> None:
     port = create(2, 1, "--password", PASSWORD)
-    home = ctl.directory / str(port + 1)
-    conf = (home / "node.conf").read_text()
+    home, key = ctl.directory / str(port + 1), send(port, "CLUSTER KEY")
+    conf, settings = (home / "node.conf").read_text(), (home / "nodes.conf.settings").read_text()
     ctl("rotate-password", "--new-password-file", "-", "--quiet-for", "0", "--yes", typed="present")
+    theirs = ctl.directory / str(port) / "nodes.conf.settings"
+    wait_until(lambda: key not in theirs.read_text(), "the key is retired")
     ctl("stop", str(port + 1))
-    (home / "nodes.conf.settings").unlink()
+    (home / "nodes.conf.settings").write_text(settings)
+    if not has_former_key:
+        (home / "nodes.conf.settings").unlink()
     (home / "node.conf").write_text(conf)
     ended = subprocess.run(
         [*OWN_SERVER, home / "node.conf", "--logfile", ""], capture_output=True, timeout=60
     )
     assert ended.returncode == 1
-    assert b"Put that password into its configuration" in ended.stdout
+    assert b"Put such a password into its configuration" in ended.stdout
     assert b"Server initialized" not in ended.stdout
 
     (home / "node.conf").write_text(conf.replace(PASSWORD, "present"))
     ctl("start")
     ctl("check", "--fail-on", "error")
+
+
+def test_a_new_cluster_has_the_users_of_all_its_nodes(ctl: Any, start: Start) -> None:
+    ports = [start("--user", f"of-{number}", "on") for number in range(3)]
+    ctl("create", *(f"127.0.0.1:{port}" for port in ports), "--replicas=0", "--password", PASSWORD, "--yes")
+    send(ports[0], "ACL SETUSER later")
+    assert [send(port, "ACL USERS") for port in ports] == [["default", "later", "of-0", "of-1", "of-2"]] * 3
+
+
+def test_deleted_users_make_no_later_change_larger(create: Create) -> None:
+    port = create(2, 1, "--password", PASSWORD)
+
+    def traffic() -> int:
+        return sum(send(port + each, "INFO stats")["total_net_output_bytes"] for each in range(2))
+
+    send(port, "ACL DELUSER " + " ".join(f"gone-{number}" for number in range(5000)))
+    send(port, "ACL SETUSER former on >former +@all")
+    key, before = send(port, "CLUSTER KEY"), traffic()
+    send(port, "ACL DELUSER former")
+    wait_until(lambda: send(port, "CLUSTER KEY") == send(port + 1, "CLUSTER KEY") != key, "the key is new")
+    assert not [entry for entry in send(port, "CLUSTER SHARED")[5] if entry[3].startswith("gone")]
+    assert traffic() - before < 200_000  # all entries take 700,000
 
 
 def test_shoal_nodes_need_no_masterauth(ctl: Any, create: Create) -> None:
