@@ -13,7 +13,15 @@ from rich.console import Console
 from rich.text import Text
 
 from ctl.backup.plan.archive.times import format_time
-from ctl.backup.plan.backup import Manifest, ShardFile, ShardSource, TransferProgress, slots_text, to_json
+from ctl.backup.plan.backup import (
+    Manifest,
+    Settings,
+    ShardFile,
+    ShardSource,
+    TransferProgress,
+    slots_text,
+    to_json,
+)
 from ctl.backup.plan.restore import CONFLICTS_KEPT, RestorePlan, RestoreResult
 from ctl.backup.plan.series import SavedBackup, ScheduleResult
 from ctl.core.render.cluster import print_fitting
@@ -22,6 +30,7 @@ from ctl.core.render.formatting import duration, memory, plural, rate
 from ctl.core.render.json_output import Json
 from ctl.core.render.progress import bar
 from ctl.core.render.terminal import warn
+from ctl.inspection import user_digest
 from ctl.snapshot import FEW_NODES
 from ctl.text import name_of, one_line, quoted, span
 
@@ -180,6 +189,8 @@ def series_document(backups: Sequence[SavedBackup], wrong: Sequence[str]) -> dic
 
 def manifest_document(manifest: Manifest, directory: Path) -> dict[str, Json]:
     public = {name: value for name, value in to_json(manifest).items() if name != "settings"}  # has hashes
+    users = Settings.decode(manifest.settings).users
+    public["users"] = {name: user_digest(rules) for name, rules in users.items()}
     return {"directory": str(directory), **public}
 
 
