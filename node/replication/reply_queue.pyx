@@ -119,7 +119,7 @@ cdef class ReplyQueue(ReplyHolder):
             with gil:
                 self.not_written([_for_python(batch)])
             return 0
-        if not self.wanted or _may_leave(self, batch, self.confirmed_offset):
+        if not batch.awaits_replicas or _may_leave(self, batch, self.confirmed_offset):
             _release_when_kept(self, &self._unsynced_writes, batch)
             return 0
         batch.since_ms = self._clock.steady()

@@ -104,7 +104,7 @@ def test_the_files_are_private_and_have_no_secrets(source: Cluster, verbs: Verbs
     share(source, "CONFIG", "SET", "masterauth", "hush-1", "tls-key-file-pass", "hush-2", "timeout", "77")
     share(source, "CONFIG", "SET", "requirepass", "hush-3")
     printed = verbs.backup(source, "--password", "hush-3", "--json")
-    assert "alice" not in printed
+    assert ("+@read" in printed, sorted(json.loads(printed)["users"])) == (False, ["alice", "default"])
     manifest = verbs.folder / "manifest.json"
     assert {path.stat().st_mode & 0o777 for path in verbs.folder.iterdir()} == {0o600}
     assert not [secret for secret in ("hush", "wonderland") if secret in manifest.read_text()]
