@@ -162,9 +162,10 @@ def test_finished_saves_and_syncs_keep_no_memory():
 def test_finished_slot_moves_keep_little_memory(new_cluster):
     cluster = new_cluster(2, {"cluster-databases": 16})
     source, target = cluster.nodes
-    cluster.reshard([0], to=target)
-    limits = {node: allocated_bytes(node) + 2 * MB // 3 for node in (source, target)}
-    for slot in range(1, 21):
+    for slot in range(10):  # the first moves import modules and fill caches
+        cluster.reshard([slot], to=target)
+    limits = {node: allocated_bytes(node) + MB // 2 for node in (source, target)}
+    for slot in range(10, 30):
         cluster.reshard([slot], to=target)
     wait_until(lambda: all(allocated_bytes(node) < limit for node, limit in limits.items()))
 

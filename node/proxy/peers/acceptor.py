@@ -7,7 +7,6 @@ and becomes a trunk. A link on it only names its user, since its client has logg
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING
 
 from node.acl.service import Acl
@@ -43,6 +42,7 @@ class Acceptor(Introductions):
         self._clients = context.clients
         self._cluster = cluster
         self._senders: dict[Trunk, str] = {}  # the node ID for each trunk that was accepted
+        self._proven: list[tuple[str, Client]] = []
         self.former = FormerLogin(context, acl, cluster, self.confirm)
         self.proofs, self.is_proven = self.former.proofs, self.former.is_proven
 
@@ -63,7 +63,15 @@ class Acceptor(Introductions):
             self._watch_machine(node_id)
 
     def confirm_soon(self, node_id: str, client: Client) -> None:
-        self._timers.after(0, partial(self.confirm, node_id, client))
+        """At the end of this turn. A timer would wait for a busy script, which the trunk may be to kill."""
+        if not self._proven:
+            self._loop.before_sleep.append(self._confirm_proven)
+        self._proven.append((node_id, client))
+
+    def _confirm_proven(self) -> None:
+        self._loop.before_sleep.remove(self._confirm_proven)
+        while self._proven:
+            self.confirm(*self._proven.pop(0))
 
     def _watch_machine(self, node_id: str) -> None:
         assert self._cluster is not None
