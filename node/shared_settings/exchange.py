@@ -112,7 +112,16 @@ def _decode(text: bytes, key: bytes) -> Message:
             [str(digest), int(standing), bool(is_whole), str(only_if), *_],
             [entries, dict(edits), dict(errors), dict(users), *_],
         ):
-            return Message(digest, standing, from_json(entries), is_whole, edits, errors, users, only_if)
+            return Message(
+                digest,
+                standing,
+                from_json(entries),
+                is_whole=is_whole,
+                edits=edits,
+                errors=errors,
+                users=users,
+                only_if=only_if,
+            )
     raise ValueError("the message is malformed")
 
 
@@ -175,7 +184,16 @@ class Exchange:
         local, is_whole = self.local, entries is self.local.entries
         errors = local.errors() | ({"": local.save_error} if local.save_error else {})
         edits, users = local.edits() if is_whole else {}, {} if self.is_settled else local.users()
-        return Message(local.digest, self.standing, entries, is_whole, edits, errors, users, only_if)
+        return Message(
+            local.digest,
+            self.standing,
+            entries,
+            is_whole=is_whole,
+            edits=edits,
+            errors=errors,
+            users=users,
+            only_if=only_if,
+        )
 
     def take(self, message: Message, sender: str) -> None:
         local, ours, theirs = self.local, self.standing, message.standing

@@ -137,7 +137,7 @@ class RedisImport(Import):
                 return stream
             except ReplyError as refused:
                 raise MigrationFailed(f"Error reply to AUTH from the source: {refused}") from None
-        raise MigrationFailed("Timed out after too long with no interaction")
+        raise MigrationFailed("The source did not reply in time")
 
     async def _reply(self, stream: BufferedStream) -> str:
         with trio.move_on_after(self._host.timeout_s()):

@@ -102,11 +102,11 @@ def test_a_replica_that_replays_an_old_import_from_its_aof(cluster: Cluster) -> 
 
 def test_a_replica_that_reads_the_import_after_both_claims(cluster: Cluster) -> None:
     source, target, _, replica = cluster.nodes
-    replica.call("CONFIG", "SET", "masterauth", "wrong")
+    replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.address)
     replica.call("CLIENT", "KILL", "TYPE", "master")
     move(source, target)
     move(target, source)
-    replica.call("CONFIG", "SET", "masterauth", "")
+    replica.call("DEBUG", "FAULT", "HEAL")
     cluster.settle()
     cluster.failover(replica)
     check_stays_with(source, replica)

@@ -60,12 +60,12 @@ def test_the_source_dies_before_its_replica_has_deleted_the_keys(ctl: Callable[.
         source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
         source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
         write_in_both_databases(source, replica)
-        replica.call("CONFIG", "SET", "masterauth", "wrong")
+        replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.address)
         replica.call("CLIENT", "KILL", "TYPE", "master")
         source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 0)
         wait_until(lambda: is_empty(source), "the slot has moved")
         source.kill()
-        replica.call("CONFIG", "SET", "masterauth", "")
+        replica.call("DEBUG", "FAULT", "HEAL")
         target.call("FLUSHALL")
         cluster.settle()
 
@@ -102,7 +102,7 @@ def test_a_durable_source_hands_over_only_when_its_replica_knows() -> None:
         replica = cluster.join(cluster.start_node(), replica_of=source)
         write_in_both_databases(source, replica)
         source.call("CONFIG", "SET", "min-replicas-to-acknowledge", 1, CATCH_UP, 1000)
-        replica.call("CONFIG", "SET", "masterauth", "wrong")
+        replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.address)
         replica.call("CLIENT", "KILL", "TYPE", "master")
         order = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.node_id)
         source.call(*order)
@@ -114,6 +114,6 @@ def test_a_durable_source_hands_over_only_when_its_replica_knows() -> None:
 
         source.call("CONFIG", "SET", CATCH_UP, 60_000)
         source.call(*order)
-        replica.call("CONFIG", "SET", "masterauth", "")
+        replica.call("DEBUG", "FAULT", "HEAL")
         wait_until(lambda: is_empty(source) and is_empty(replica), "the slot has moved")
         assert target.call("GET", KEY) == b"old"

@@ -81,13 +81,12 @@ def failed_over_and_synced(cluster) -> Iterator[int]:
     fail_over(cluster, 3, 1)
     successor, former = cluster.admins[3], cluster.admins[1]
     syncs = successor.info("stats")["sync_full"]
-    assert former.ask("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong") == b"OK"
-    assert successor.ask("CLIENT", "KILL", "TYPE", "replica") == 1
+    assert former.ask("DEBUG", "FAULT", "CUT-OFF", 600_000, cluster.nodes[3].address) == b"OK"
     yield 3
     assert successor.ask("CONFIG", "SET", "repl-backlog-size", 16384) == b"OK"
     for _ in range(8):
         assert successor.ask("SET", "{c}filler", bytes(1 << 18)) == b"OK"
-    assert former.ask("CONFIG", "SET", "masteruser", "", "masterauth", "") == b"OK"
+    assert former.ask("DEBUG", "FAULT", "HEAL") == b"OK"
     fail_over(cluster, 1, 3)
     assert successor.info("stats")["sync_full"] != syncs
 

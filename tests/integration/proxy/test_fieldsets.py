@@ -39,8 +39,8 @@ def test_a_fieldset_outlasts_links_and_owners(cluster, at):
 def test_a_node_that_is_full_or_stale_prepares_fields_for_other_owners(start_cluster):
     cluster = start_cluster()
     cluster.admins[0].ask("CONFIG", "SET", "maxmemory", 1)
-    cluster.admins[3].ask("CONFIG", "SET", "replica-serve-stale-data", "no", "masterauth", "wrong")
-    cluster.admins[3].ask("CONFIG", "SET", "masteruser", "nobody")
+    cluster.admins[3].ask("CONFIG", "SET", "replica-serve-stale-data", "no")
+    assert cluster.admins[3].ask("DEBUG", "FAULT", "CUT-OFF", 600_000, cluster.nodes[1].address) == b"OK"
     cluster.admins[3].ask("CLIENT", "KILL", "TYPE", "master")
     for at in (0, 3):
         replies = cluster.connect(at).pipeline(

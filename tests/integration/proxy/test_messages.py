@@ -229,7 +229,7 @@ def test_the_cache_is_emptied_when_a_primary_steps_down(start_cluster):
     """As a replica it would invalidate nothing while it cannot reach its successor."""
     cluster = start_cluster()
     readers = [cluster.connect(at, ("HELLO", 3), ("CLIENT", "TRACKING", "ON"), ("GET", "c")) for at in (0, 1)]
-    cluster.admins[1].ask("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong")
+    assert cluster.admins[1].ask("DEBUG", "FAULT", "CUT-OFF", 600_000, cluster.nodes[3].address) == b"OK"
     assert cluster.admins[3].ask("CLUSTER", "FAILOVER") == b"OK"
     assert [reader.next() for reader in readers] == [[b"invalidate", None]] * 2
 

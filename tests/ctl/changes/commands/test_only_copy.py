@@ -444,13 +444,12 @@ def test_a_kept_copy_outlasts_its_node_but_not_the_cluster(ctl: Any, create: Cre
 
 
 def test_the_aof_of_a_crashed_primary_outlasts_its_removal(ctl: Any, create: Create) -> None:
-    port = create(2, 1, "--node-option=appendonly=yes", "--node-option=appendfsync=always")
-    send(port + 1, "CONFIG SET masteruser nobody masterauth x")
+    options = ("appendonly=yes", "appendfsync=always", "enable-debug-command=yes")
+    port = create(2, 1, *(f"--node-option={each}" for each in options))
+    send(port + 1, f"DEBUG FAULT CUT-OFF 600000 127.0.0.1:{port}")
     send(port, "CLIENT KILL TYPE replica", "SET a unreplicated")
     os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
     send(port + 1, "CLUSTER FAILOVER TAKEOVER")
-    with Redis(port=port + 1) as successor:
-        successor.config_set("masteruser", "", "masterauth", "")
     ctl("remove-node", str(port), "--yes")
     assert any(b"unreplicated" in file.read_bytes() for file in ctl.directory.glob("kept-*/*/*.aof"))
 
