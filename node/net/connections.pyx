@@ -197,6 +197,8 @@ cdef class Connections(ClientLoop):
 
     def hand_over(self, Client client not None, Client successor not None):
         """Gives a client's socket to another, and removes the first. The thread must run alone. Raises OSError."""
+        if client.closing or client.fd < 0:
+            raise ConnectionResetError("the connection has ended")
         self.remove(client.fd)
         try:
             self.attach(successor, client.fd, client.socket)

@@ -235,3 +235,8 @@ async def test_a_snapshot_takes_many_steps_after_a_slow_request(
     count = len(busy.served)
     assert count < snapshot.key_count
     await wait_until_async(lambda: len(busy.served) > count)
+
+
+def test_a_connection_that_has_ended_is_not_handed_over(node: Node, loop: EventLoop) -> None:
+    with pytest.raises(OSError, match="has ended"):
+        loop.hand_over(node.new_client(1), node.new_client(2))

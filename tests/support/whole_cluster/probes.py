@@ -226,7 +226,7 @@ def login_outlives_password(server: Single):
     server.administer("ACL", "SETUSER", "probe", "reset", "on", ">old", "~*", "&*", "+@all")
     pool = server.pool(("AUTH", "probe", "old"))
     subscribers = [_subscribed(client, "PSUBSCRIBE", "__keyspace@0__:key:*") for client in pool[:6]]
-    server.administer("ACL", "SETUSER", "probe", "<old", ">new")
+    server.administer("ACL", "SETUSER", "probe", "resetpass", ">new")
     server.fail_over()
     return [client.call("MGET", *server.keys) for client in pool[6:]], _key_events(server, subscribers)
 
