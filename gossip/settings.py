@@ -24,8 +24,9 @@ class Settings:
     `plain_port` the second (0: none). `tls_first` says which is which, and must be the same on all nodes.
     With `replicates_by_second_port`, replicas connect to the second.
 
-    `must_acknowledge` is how many replicas must have a write before it is answered
-    (`min-replicas-to-acknowledge`). With `may_degrade`, writes are answered without those replicas instead of
+    With `is_durable` (`cache no`), a shard keeps a record whose minimum follows its size. `must_acknowledge`
+    fixes how many replicas must have a write before it is answered (`min-replicas-to-acknowledge`).
+    With `may_degrade`, writes are answered without those replicas instead of
     being refused (`min-replicas-policy`). With `may_shrink`, a shard's record may list its primary alone.
     """
 
@@ -56,6 +57,7 @@ class Settings:
     announce_client_tls_port: int = 0
     availability_zone: str = ""
 
+    is_durable: bool = False
     must_acknowledge: int = 0
     may_degrade: bool = False
 
@@ -103,8 +105,15 @@ class Settings:
 
     @property
     def minimum_copies(self) -> int:
-        """The minimum for the record of a shard that this node leads; 0 if it needs no record."""
-        return self.confirming_replicas and (1 if self.may_shrink else self.confirming_replicas + 1)
+        """The least minimum for the record of a shard that this node leads; 0 if it needs no record."""
+        if self.may_degrade or not (self.is_durable or self.must_acknowledge):
+            return 0
+        return 1 if self.may_shrink else self.must_acknowledge + 1
+
+    def minimum_of(self, size: int) -> int:
+        """The minimum for a shard of this many nodes. The survivor of two writes alone."""
+        follows_shard = self.minimum_copies == 1 and not self.may_shrink
+        return size // 2 + 1 if follows_shard and size > 2 else self.minimum_copies
 
     @property
     def rejoin_delay_ms(self) -> int:

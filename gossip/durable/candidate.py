@@ -294,7 +294,7 @@ class RecordCandidate:
             ctx.log(LogLevel.NOTICE, f"configEpoch set to {ctx.me.config_epoch} after successful failover")
         ctx.decisions["stand-in elected"] += bool(self._hand_back.owed_to)
         self._on_elected(leases_end_ms)
-        if ctx.settings.minimum_copies < record.minimum:
+        if ctx.settings.minimum_of(2 * record.minimum) < record.minimum:  # too low in a shard of any size
             ctx.decisions["minimum inherited"] += 1
             ctx.local.append(AdoptMinimum(record.minimum))
         if mine.myself:

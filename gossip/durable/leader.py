@@ -6,6 +6,7 @@ A write is confirmed once *every* in-sync node has it. Other replicas are *learn
   all that was written before. A restarted node gets its new copy id recorded in the same way.
 - **Shrink.** It drops the nodes that are late, dead or slow (`gossip.durable.pace`), if the minimum remains.
   It goes on waiting for each node of any value that it has proposed, until one of its rounds succeeds.
+- **Minimum.** Unless directives fix it, it rises with the in-sync nodes, and falls only with the shard's size.
 - **Floor.** Below the minimum nothing is confirmed, so unconfirmed data would stay unreadable. When a reader
   needs such data, the leader records its position, and no node with less can succeed it.
 
@@ -270,21 +271,23 @@ class Leader:
 
     def _wanted(self, record: ShardRecord) -> ShardRecord:
         ctx = self._ctx
-        minimum, have_leases_ended = ctx.settings.minimum_copies, ctx.now_ms > self._leases_end_ms
+        settings, have_leases_ended = ctx.settings, ctx.now_ms > self._leases_end_ms
         is_moving = bool(record.moves or self.moves.moving)  # the other shard relies on our record
-        if self._is_retiring or not (minimum or is_moving):
+        if self._is_retiring or not (settings.minimum_copies or is_moving):
             return record.retired()
-        minimum = minimum or record.minimum
-        wanted = self.moves.wanted(record)._replace(history=ctx.host.history(), minimum=minimum)
+        wanted = self.moves.wanted(record)._replace(history=ctx.host.history())
         if not record.history:
             wanted = wanted._replace(start_offset=self._ctx.host.data_offset())
         copies = {**dict(record.copies), ctx.me.node_id: self._shard.copy_id}
         for node, progress in self._replicas.items():
             if progress.join and self._has_joined(record, node, progress.join):
                 copies[node] = progress.join[0]
-        if not record.is_active and len(copies) <= ctx.settings.must_acknowledge:
-            return wanted
         sound = {node: copy_id for node, copy_id in copies.items() if self._is_sound(node)}
+        kept = min(record.minimum, settings.minimum_of(len(ctx.state.shard())))
+        minimum = max(kept, settings.minimum_of(len(sound))) or record.minimum
+        wanted = wanted._replace(minimum=minimum)
+        if not record.is_active and len(copies) < minimum:
+            return wanted
         if not have_leases_ended and record.is_active:
             ctx.decisions["earlier lease awaited"] += sound != copies
         elif self._may_spare_slow(wanted, sound):

@@ -248,7 +248,7 @@ class DurableProtocol:
         register = ctx.state.registers.get(ctx.me.shard_id)
         if ctx.me.votes and register and register.accepted and not register.accepted.is_retired:
             self._proposer.doubt(self.shard.version + 1)  # we would refuse our own vote
-        if ctx.me.is_primary and ctx.me.replicas and ctx.settings.minimum_copies:
+        if ctx.me.is_primary and 0 < ctx.settings.minimum_copies <= len(ctx.me.replicas) + 1:
             if not self._proposer.is_busy and self._may_reserve():
                 self._proposer.propose(self._reserve, self._reserved)
             ctx.timers.by(TimedTask.RECORD, ctx.now_ms + LOOK_MS)
@@ -260,7 +260,7 @@ class DurableProtocol:
             return False
         if ctx.me.unproven or ctx.manual.active or awaits_candidate(ctx):
             return False
-        has_replicas = ctx.host.replicas_in_step() >= ctx.settings.must_acknowledge
+        has_replicas = ctx.host.replicas_in_step() + 1 >= ctx.settings.minimum_copies
         return has_replicas and all(each.keeps_records or each.failed for each in ctx.state.others())
 
     def _reserve(self, found: ShardRecord) -> ShardRecord:

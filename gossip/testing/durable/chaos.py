@@ -23,6 +23,8 @@ NODE_TIMEOUT_MS = 1_000
 ROUNDS = 2
 NO_FAILOVER_SHARE = 0.25
 """Of the seeds, in which some or all nodes have cluster-replica-no-failover."""
+DEFAULT_SHARE = 0.5
+"""Of the seeds, in which the minimum follows the shard's size."""
 
 
 class Theme(Enum):
@@ -44,6 +46,7 @@ _SHAPES = {
     Theme.HANDOVERS: ((2, 1, 0), (2, 1, 1), (2, 2, 0)),
 }
 """Shards, replicas of each, and nodes without data."""
+_WITHOUT_REPLICAS = {Theme.TRANSITIONS: ((1, 0, 2), (3, 0, 0)), Theme.HANDOVERS: ((2, 0, 1), (3, 0, 0))}
 
 
 def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> DurableCluster:
@@ -60,6 +63,11 @@ def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> Dura
         require_full_coverage=rng.random() < 0.5,
         forget_ttl_ms=2_000,
     )
+    if records and (other := Random(f"default {seed}")).random() < DEFAULT_SHARE:
+        if theme in _WITHOUT_REPLICAS and other.random() < 0.3:
+            shards, replicas, witnesses = shape = other.choice(_WITHOUT_REPLICAS[theme])
+        if replicas > 1 or theme not in (Theme.DISKS, Theme.RESTARTS):  # these may damage an only copy
+            settings = settings.replace(is_durable=True, must_acknowledge=0, may_shrink=False)
     cluster = DurableCluster(seed, shards * (1 + replicas) + witnesses, settings, CLOCK_SPREAD_MS)
     cluster.client_pause_ms, cluster.has_readers = rng.choice((60, 200, 400)), rng.random() < 0.7
     for machine in cluster.machines:
@@ -95,7 +103,7 @@ class DurableChaos(Chaos):
         self._theme = theme
         self._replicas = replicas
         self._numbers = [node.number for node in cluster.nodes]
-        self._wanted = cluster[1].settings.must_acknowledge
+        self._wanted = cluster[1].settings.must_acknowledge or (replicas + 1) // 2
         self.voters = self._some_voters()
         self._faults += [self._lag, self._lag, self._slow_disk, self._cut, self._cut, self._power_cut]
         self._faults += [self._fail_primary, self._aim] * 3
@@ -258,7 +266,8 @@ class DurableChaos(Chaos):
     def _change_minimum(self) -> None:
         rng = self._rng
         numbers = rng.choice((self._numbers, self._numbers, rng.sample(self._numbers, 2)))
-        self._cluster.configure(numbers, must_acknowledge=rng.randint(1, 2), may_shrink=rng.random() < 0.3)
+        count = rng.randint(not self._cluster[1].settings.is_durable, 2)
+        self._cluster.configure(numbers, must_acknowledge=count, may_shrink=rng.random() < 0.3)
 
     def _change_members(self) -> None:
         cluster, rng = self._cluster, self._rng
@@ -273,7 +282,7 @@ class DurableChaos(Chaos):
     def _join(self, number: int) -> None:
         cluster = self._cluster
         if self._rng.random() < 0.5:
-            cluster.configure([number], must_acknowledge=0)
+            cluster.configure([number], must_acknowledge=0, is_durable=False)
         cluster.machine(number).full_sync_ms = self._some_time_ms()
         if (primary := cluster.owner()) and cluster.replicate(number, primary) and self._rng.random() < 0.5:
             self._switch(number)
@@ -335,7 +344,7 @@ class DurableChaos(Chaos):
 
         def switch(*, on: bool) -> None:
             if not on:
-                ledger.trusts_unrecorded = is_strict and not cluster[1].settings.may_shrink
+                ledger.trusts_unrecorded = is_strict and cluster[1].settings.minimum_copies > 1
                 ledger.give_up_records()
             if way == "voters":
                 self._change_voters(None if on else [])
