@@ -6,6 +6,7 @@
 #   SHOAL_NODE_1_PORT port of node-1, here and inside; likewise for 2 to 6   (7000 to 7005)
 #   SHOAL_PROXY_PORT  port of this machine that serves the whole cluster     (7379)
 #   SHOAL_PASSWORD    password for clients and among nodes                   (none)
+#   SHOAL_CACHE       yes: new nodes are faster, but can lose writes         (no)
 #   SHOAL_NET         first three bytes of the network, if these are taken   (172.30.77)
 #   SHOAL_MEMORY      memory limit of each node; 80 % of it is for data      (1g)
 #
@@ -82,6 +83,7 @@ x-node-environment: &node-environment
   <<: *environment
   # Must be the address in `ports`: without a password, nothing else keeps other machines out.
   SHOAL_PUBLISHED_ON: ${SHOAL_BIND:-127.0.0.1}
+  SHOAL_CACHE: ${SHOAL_CACHE:-}
   SHOAL_ALLOW_EMPTY_PASSWORD: ${SHOAL_ALLOW_EMPTY_PASSWORD:-no}
 
 x-joined: &joined

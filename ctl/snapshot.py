@@ -303,6 +303,16 @@ class NodeView:
         return self.info.get("cluster_shard_record", "")
 
     @property
+    def wants_record(self) -> bool:
+        return self.record_state in ("active", "missing")
+
+    @property
+    def is_durable(self) -> bool:
+        """Whether it is in the durable mode. 0.14 tells only by its record."""
+        mode = self.info.get("durability_mode")
+        return mode == "durable" if mode else self.wants_record
+
+    @property
     def is_in_sync(self) -> bool | None:
         """Whether its shard's record vouches for its data; None without a record."""
         return {"0": False, "1": True}.get(self.cluster_info.get("shard_is_in_sync", ""))
@@ -563,6 +573,15 @@ class ClusterSnapshot:
     def unsharded(self) -> range:
         """The numbers of the databases that are unsharded on any node; `check` reports a disagreement."""
         return max((view.unsharded for view in self.views), key=len, default=range(0))
+
+    @property
+    def mode(self) -> str:
+        """Returns `durable`, `cache` or `partly durable`. Below three nodes, none fails over by itself."""
+        durable = [view.is_durable for view in self.views]
+        if not any(durable):
+            return "cache"
+        may_lose = len(self.members) > 2 and self.replicas and not self.named_voters
+        return "durable" if all(durable) and not may_lose else "partly durable"
 
     @cached_property
     def is_one_shard(self) -> bool:

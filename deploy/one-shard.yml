@@ -7,6 +7,10 @@ name: shoal-one-shard
 x-environment: &environment
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
 
+# Without it, `appendonly` would make new nodes caches.
+x-mode: &mode
+  SHOAL_CACHE: ${SHOAL_CACHE:-no}
+
 x-joined: &joined
   condition: service_healthy
 
@@ -14,14 +18,17 @@ services:
   node-1:
     extends: {file: ../docker-compose.yml, service: node-1}
     command: [--port, "${SHOAL_NODE_1_PORT:-7000}", --cluster-port, "17000", --cluster-one-shard, "yes", --appendonly, "yes"]
+    environment: *mode
 
   node-2:
     extends: {file: ../docker-compose.yml, service: node-2}
     command: [--port, "${SHOAL_NODE_2_PORT:-7001}", --cluster-port, "17001", --cluster-one-shard, "yes", --appendonly, "yes"]
+    environment: *mode
 
   node-3:
     extends: {file: ../docker-compose.yml, service: node-3}
     command: [--port, "${SHOAL_NODE_3_PORT:-7002}", --cluster-port, "17002", --cluster-one-shard, "yes", --appendonly, "yes"]
+    environment: *mode
 
   # The next two are as in docker-compose.yml. They cannot extend those, which depend on six nodes.
   create:

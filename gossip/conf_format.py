@@ -20,6 +20,7 @@ the time that an archive of changes reaches, in milliseconds: `shoal-archived 17
 `shoal-candidates <id>,…` and `shoal-open-votes <id>:<epoch>,…` list the elections whose results the node
 awaits (`gossip.unrecorded.candidacy`).
 `shoal-winner <history>:<offset>` is what a replica has yet to reach (`gossip.unrecorded.winner_position`).
+`shoal-durable yes` records that the node is no cache.
 
 A cluster that has ever named voters has one more line, with the set (`gossip.voters`) and, if there are any,
 the promise and the proposal of `gossip.voting.voter_change` and the replicas of `gossip.voting.voter_sync`:
@@ -97,6 +98,7 @@ _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
 _ARCHIVED = "shoal-archived"
 _UNSHARDED = "shoal-unsharded"
+DURABLE_MARK = " shoal-durable yes"
 _VOTERS = "shoal-voters"
 _PROMISED = "shoal-promised"
 _ACCEPTED = "shoal-accepted"
@@ -196,6 +198,7 @@ class NodesConf:
     shard_records: tuple[ShardRecord, ...] = ()
     registers: tuple[Register, ...] = ()
     winner_position: Position | None = None
+    is_durable: bool = False
 
     @property
     def myself(self) -> NodeRecord:
@@ -244,6 +247,8 @@ def file_of(lines: list[str], conf: NodesConf) -> bytes:
         variables += f" {_ARCHIVED} {conf.archived_until_ms}"
     if conf.has_unsharded:
         variables += f" {_UNSHARDED} yes"
+    if conf.is_durable:
+        variables += DURABLE_MARK
     lines.append(f"{variables} lastVoteEpoch {conf.last_vote_epoch}\n")
     return "".join(lines).encode("utf-8", "replace")
 
@@ -400,6 +405,7 @@ def parse(data: bytes) -> NodesConf:
         archived_until_ms=archived_until_ms,
         changes=tuple(changes),
         has_unsharded=has_unsharded,
+        is_durable=any(DURABLE_MARK in line for line in lines),
         shard_records=_parse_lines(lines, _RECORD, ShardRecord.parse),
         registers=_parse_lines(lines, _REGISTER, Register.parse),
     )

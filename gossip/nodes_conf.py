@@ -65,6 +65,7 @@ def dump(state: ClusterState) -> bytes:
         last_backup=state.last_backup,
         archived_until_ms=state.archived_until_ms,
         has_unsharded=state.has_unsharded,
+        is_durable=state.is_durable,
         voter_set=state.voter_set,
         promised=state.promised,
         accepted=state.accepted,
@@ -179,6 +180,7 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     for change in conf.changes:
         _apply(state, change)
     state.last_backup, state.has_unsharded = conf.last_backup, conf.has_unsharded
+    state.is_durable = conf.is_durable
     state.archived_until_ms = conf.archived_until_ms
     state.records = {each.shard: each for each in conf.shard_records}
     state.merge_registers(conf.registers)

@@ -72,6 +72,7 @@ class ClusterState:
         self.last_backup: Backup | None = None
         self.archived_until_ms = 0  # the Unix time that ctl's archive of changes reaches; 0: no archive
         self.has_unsharded = False  # whether our data was written with cluster-unsharded-databases
+        self.is_durable = False  # the mode, which a restart keeps
         self.current_epoch = 0
         self.last_vote_epoch = 0
         self._voter_set = NEVER_NAMED

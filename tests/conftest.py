@@ -47,7 +47,14 @@ def pytest_configure() -> None:
 
 def pytest_sessionstart(session: pytest.Session) -> None:
     session.config.pluginmanager.register(InternalErrorCheck())
+    os.environ.setdefault("SHOAL_CACHE", "yes")  # see `default_mode`
     os.environ.setdefault(HASH_SEEDS, "2")  # so that tests notice what depends on the order of a Python set
+
+
+@pytest.fixture
+def default_mode(monkeypatch: pytest.MonkeyPatch) -> None:
+    """New nodes are durable, as a user's are. Other tests get caches, which cost less."""
+    monkeypatch.delenv("SHOAL_CACHE", raising=False)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -30,6 +30,7 @@ from ctl.restarts.plan.rolling import (
     upgrade_steps,
     without_replica,
 )
+from ctl.roles.execute.durable import to_cache
 from ctl.roles.plan.records import after_upgrade
 from ctl.snapshot import ClusterSnapshot
 from node.base.version import SHOAL_VERSION
@@ -101,7 +102,11 @@ def command(
             risks += (LOST_INDEXES,) if SEARCH in await used_features(fleet, snapshot) else ()
         target = program.name or f"shoal {SHOAL_VERSION}"
         risks += await changelog_notices(fleet, snapshot, target)
-        steps = upgrade_steps(upgrade, program, before_upgrade(snapshot, program))
+        before = before_upgrade(snapshot, program)
+        if program.name and not program.name.startswith("shoal "):
+            conversion, risk = await to_cache(fleet, snapshot)
+            before, risks = (*conversion, *before), (*risk, *risks)
+        steps = upgrade_steps(upgrade, program, before)
         steps += after_upgrade(snapshot, upgrade.members, program.name)
         return await build(fleet, snapshot, "upgrade", title, steps, *risks)
 

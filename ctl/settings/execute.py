@@ -38,6 +38,7 @@ from ctl.local.execute.node_files import save_data
 from ctl.local.execute.save_state import keeping_edits
 from ctl.roles.execute.voters import await_records
 from ctl.roles.plan.durable import CONFIRMED, POLICY
+from ctl.roles.plan.modes import CACHE
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from ctl.text import listed
 from node.resp.client import ConnectionLost, LinkError, ReplyError, TlsFailed
@@ -99,7 +100,7 @@ async def configure(context: ChangeContext, step: Configure, *, backward: bool) 
             await _rewrite_all(context, step, nodes, backward=backward, is_saved=is_saved)
     elif "requirepass" in step.values and not backward:
         await _note_acl_files(context, nodes)
-    if snapshot.named_voters and step.values.keys() & {CONFIRMED, POLICY}:
+    if snapshot.named_voters and step.values.keys() & {CACHE, CONFIRMED, POLICY}:
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)
 
 

@@ -31,8 +31,9 @@ from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.directives import NODE_TIMEOUT, PERIOD_MS_MAX, parse_directives
 from ctl.simulate.plan.scenario import VERBS, SimulationOptions, plan_scenario
 from ctl.simulate.plan.shape import ZONES, ClusterShape, imagine
+from node.base.modes import CACHE_VARIABLE
 
-OF_A_SHAPE = ("replicas", "hosts", "zones", "durable", "write_alone", "voters", "witness")
+OF_A_SHAPE = ("replicas", "hosts", "zones", "cache", "durable", "write_alone", "voters", "witness")
 OF_A_CLUSTER = {
     "addr": "--addr",
     "directory": "--dir",
@@ -68,6 +69,7 @@ def fault_options(function: Decorated) -> Decorated:
 @click.option("--replicas", default=1, type=click.IntRange(0, 100), show_default=True, help="Per primary.")
 @click.option("--hosts", type=click.IntRange(1), help="Hosts that they run on.  [default: one each]")
 @click.option("--zones", default=1, type=click.IntRange(1, len(ZONES)), help="Zones, named a, b, c …")
+@click.option("--cache", is_flag=True, envvar=CACHE_VARIABLE, help="As in `ctl cluster create`.")
 @click.option("--durable", is_flag=True, help="As in `ctl cluster create`.")
 @click.option("--write-alone", is_flag=True, help="As in `ctl cluster create`.")
 @click.option("--voters/--no-voters", default=None, help="As in `ctl cluster create`.")

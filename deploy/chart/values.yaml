@@ -19,7 +19,9 @@ memory: 1Gi
 storage: ""
 storageClass: ""
 
-# A replica confirms each write before the reply.
+# A new cluster acknowledges writes at once, although a failure may lose them.
+cache: false
+# Always wait for a replica: refuse writes while too few are up.
 durable: false
 
 # Set one: the password, or the name of a Secret with the key `password`.

@@ -208,6 +208,9 @@ spec:
             - --availability-zone
             - $(ZONE)
           env:
+            # For nodes with a new volume. The others keep their mode.
+            - name: SHOAL_CACHE
+              value: "no"
             # Kubernetes 1.35 and later copy this label from the machine. Without it the variable is empty.
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}

@@ -6,7 +6,7 @@ A write is confirmed once *every* in-sync node has it. Other replicas are *learn
   all that was written before. A restarted node gets its new copy id recorded in the same way.
 - **Shrink.** It drops the nodes that are late, dead or slow (`gossip.durable.pace`), if the minimum remains.
   It goes on waiting for each node of any value that it has proposed, until one of its rounds succeeds.
-- **Minimum.** Unless directives fix it, it rises with the in-sync nodes, and falls only with the shard's size.
+- **Minimum.** Unless directives fix it, it rises with the in-sync nodes, and falls with the shard's size.
 - **Floor.** Below the minimum nothing is confirmed, so unconfirmed data would stay unreadable. When a reader
   needs such data, the leader records its position, and no node with less can succeed it.
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from functools import partial
+from typing import Any
 
 from node.app.process import PidFile
 from node.app.run import NodeRunner
@@ -14,6 +15,7 @@ from node.app.wire_observe import wire_observers
 from node.app.wire_routes import wire_routes
 from node.app.wire_workers import wire_workers
 from node.config.config import Config
+from node.config.directive import Directive
 from node.config.file import ConfigLine
 
 
@@ -27,13 +29,14 @@ class Node(Services):
         *,
         as_sentinel: bool = False,
         workers: int = 1,
+        given: Set[Directive[Any]] = frozenset(),
     ) -> None:
         """`lines` holds the configuration lines that are not directives, keyed by their first argument.
-        Only one node in a process may have several `workers`.
+        `given` has the directives that were set. Only one node in a process may have several `workers`.
 
         Raises ConfigFileError or CannotStartError for errors in those lines or in the ACL file.
         """
-        super().__init__(config, lines or {}, as_sentinel=as_sentinel)
+        super().__init__(config, lines or {}, as_sentinel=as_sentinel, given=given)
         self.aof.reload = partial(reload_aof, self)
         wire_serving(self)
         wire_routes(self)

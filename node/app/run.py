@@ -56,6 +56,8 @@ async def load_data(services: Services) -> None:
         written_s = services.aof.directory.written_s()
         replay = await load_aof(services)
     if replay is not None:
+        if not is_replica:  # whose full sync saves a snapshot first
+            services.aof.lineage.require_no_later_snapshot(replay.base_version.id, written_s)
         point = replay.end_position
         services.aof.writer.is_history_due = point is not None
     else:

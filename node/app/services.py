@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import random
 import secrets
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from functools import cache, partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from gossip.slots import SLOT_COUNT
 from node.acl.service import Acl
@@ -22,6 +22,7 @@ from node.app.process import CannotStartError
 from node.base.clock import Clock
 from node.base.faults import Faults
 from node.base.installation import load_packages
+from node.base.modes import CACHE_VARIABLE
 from node.base.parallel import runs_in_parallel
 from node.base.state import StateFlag
 from node.client.client import Client
@@ -29,7 +30,9 @@ from node.client.long_replies import LongReplies
 from node.commands.cluster_access import ClusterAccess
 from node.config import table as directives
 from node.config.config import Config
+from node.config.directive import ConfigError, Directive
 from node.config.file import ConfigLine
+from node.config.mode import choose_mode
 from node.context import create_context
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.blocking import Blocking
@@ -124,15 +127,23 @@ CLUSTER_PACKAGES = (
 )
 
 
-def _restore_settings(config: Config) -> SavedSettings:
-    """Gives the configuration the directives that the cluster shares. Raises CannotStartError."""
-    from node.shared_settings.saved import SavedSettings, SavedSettingsError
+def _complete(config: Config, given: Set[Directive[Any]]) -> SavedSettings | None:
+    """Gives the configuration the cluster's directives, and its mode. Raises CannotStartError."""
+    saved = was_cache = None
+    if config[directives.CLUSTER_ENABLED]:
+        from node.cluster.nodes_file import recorded_as_cache
+        from node.shared_settings.saved import SavedSettings, SavedSettingsError
 
+        try:
+            saved = SavedSettings(config)
+        except SavedSettingsError as error:
+            raise CannotStartError(str(error)) from None
+        given |= saved.restore_directives()
+        was_cache = recorded_as_cache(config.resolve(config[directives.CLUSTER_CONFIG_FILE]))
     try:
-        saved = SavedSettings(config)
-    except SavedSettingsError as error:
-        raise CannotStartError(str(error)) from None
-    saved.restore_directives()
+        choose_mode(config, given, was_cache)
+    except ConfigError as error:
+        raise CannotStartError(f"{CACHE_VARIABLE}: {error}") from None
     return saved
 
 
@@ -140,7 +151,12 @@ class Services:
     """The services of one node."""
 
     def __init__(
-        self, config: Config, lines: Mapping[str, Sequence[ConfigLine]], *, as_sentinel: bool = False
+        self,
+        config: Config,
+        lines: Mapping[str, Sequence[ConfigLine]],
+        *,
+        as_sentinel: bool = False,
+        given: Set[Directive[Any]] = frozenset(),
     ) -> None:
         """`lines` holds the configuration lines that are not directives, keyed by their first argument.
 
@@ -148,7 +164,7 @@ class Services:
         """
         self.config = config
         self.as_sentinel = as_sentinel
-        self._saved_settings = _restore_settings(config) if config[directives.CLUSTER_ENABLED] else None
+        self._saved_settings = None if as_sentinel else _complete(config, given)
         self.settings: SharedSettings | None = None
         self.log = open_log(config, self._role_letter)
         self.migrations: Migrations | None = None

@@ -32,7 +32,7 @@ Usage: shoal-node [/path/to/node.conf] [options] [-]
        shoal-node check-aof [--fix | --salvage] MANIFEST|FILE
 
 Options are redis.conf directives, prefixed with two dashes:
-       shoal-node --port 7000 --cluster-enabled yes --save ""
+       shoal-node --port 7000 --cluster-enabled yes --cache
        shoal-node node.conf --loglevel verbose
 
 To run a sentinel (on port 26379, unless its file sets another):
@@ -103,7 +103,11 @@ def serve(startup: StartupConfig, given: bool) -> int:
     try:
         with compact_start():
             node = Node(
-                config, startup.others, as_sentinel=startup.as_sentinel, workers=worker_count(startup)
+                config,
+                startup.others,
+                as_sentinel=startup.as_sentinel,
+                workers=worker_count(startup),
+                given=startup.given,
             )
         report_commands(config, node.containment.dispatchers)
         configure_kernel(node)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -11,8 +13,9 @@ from node.app.wire_aof import aof_fields, aof_is_on, running_aof_fields
 from node.app.wire_workers import add_threads_info
 from node.config import table as directives
 from node.config.config import Config
+from node.config.mode import mode_name
 from node.observe.constant_fields import add_never
-from node.observe.info import Derived, Fields, If, Info, Item, Of, Size, Sources, only_if
+from node.observe.info import Derived, Fields, If, Info, Item, Of, Provider, Size, Sources, only_if
 from node.observe.metrics import MY_SLOTS, NodeMetrics
 from node.observe.pause_info import PauseInfo
 from node.observe.proxy_figures import ProxyFigures
@@ -107,6 +110,7 @@ def _add_info(services: Services) -> None:
     info.add("persistence", services.saving.info())
     info.add("persistence", services.reload.info())
     info.add("persistence", _data_versions(services))
+    info.add("persistence", _mode_info(services.config))
     info.add("persistence", aof_fields(services.aof))
     info.add("persistence", running_aof_fields(services.aof))
     info.add("stats", services.pubsub.info_stats())
@@ -150,6 +154,17 @@ def _data_versions(services: Services) -> Sources:
         "data_version": If(aof_is_on(aof), lambda: str(aof.version), of_snapshot),
         "loaded_data_version": Derived(str, Of(services, "loaded_version")),
     }
+
+
+def _mode_info(config: Config) -> Provider:
+    def fields() -> Iterator[tuple[str, object]]:
+        yield "durability_mode", mode_name(config)
+        with suppress(OSError):
+            disk = os.statvfs(config[directives.DIR])
+            yield "disk_total_bytes", disk.f_blocks * disk.f_frsize
+            yield "disk_free_bytes", disk.f_bavail * disk.f_frsize
+
+    return fields
 
 
 def _proxy_info(config: Config) -> Sources:

@@ -27,9 +27,11 @@ import fcntl
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from pathlib import Path
 from random import Random
 
 from gossip import nodes_conf
+from gossip.conf_format import DURABLE_MARK
 from gossip.errors import NodesConfError
 from gossip.state import ClusterState
 from node.base.folder import Folder
@@ -45,6 +47,14 @@ ADDED_MAX = 64
 
 class NodesFileError(Exception):
     """The file cannot be used: in use, corrupt, unreadable or unwritable; the text names it."""
+
+
+def recorded_as_cache(path: str) -> bool | None:
+    """The mode that the file records; None for a new node. `NodesFile.load` reports an unusable file."""
+    with suppress(OSError):
+        if os.path.isfile(path) and (data := Path(path).read_bytes()):
+            return DURABLE_MARK.encode() not in data
+    return None
 
 
 class NodesFile:

@@ -158,6 +158,7 @@ class Cluster:
         self._bus_port = bus_port(context.config)
         run = rng.getrandbits(64) | 1
         settings = core_settings(context.config, self._bus_port)
+        state.is_durable = settings.is_durable
         self.core = Core(settings, state, host, rng, now_ms, run, durable_host=host, sockets=self)
         self.host = host
         self._durability = Durability(
@@ -435,6 +436,9 @@ class Cluster:
 
     def _settings_changed(self) -> None:
         self.core.settings = core_settings(self._config, self._bus_port)
+        if self.core.state.is_durable != self.core.settings.is_durable:
+            self.core.state.is_durable = self.core.settings.is_durable
+            self.order(lambda core, now_ms: core.save_config(now_ms))
         self.carry_out()
 
     def _set_send_limit(self, limit_bytes: int) -> None:

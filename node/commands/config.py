@@ -10,6 +10,7 @@ from node.client.client import Client
 from node.client.locality import may_use
 from node.client.long_replies import LongReplies
 from node.config.config import Config
+from node.config.mode import with_implied
 from node.config.table import ENABLE_PROTECTED_CONFIGS
 from node.dataset.lazyfree import LazyFree
 from node.observe.commandlog import CommandLog
@@ -68,7 +69,7 @@ def set_(config: Config, loading: LoadProgress, client: Client, argv: list[bytes
         raise CommandError(SYNTAX)
     allowed = may_use(config[ENABLE_PROTECTED_CONFIGS], client.address)
     pairs = list(zip(argv[2::2], argv[3::2], strict=True))
-    config.set_many(pairs, allow_protected=allowed, is_loading=loading.active or loading.beside)
+    config.set_many(with_implied(pairs), allow_protected=allowed, is_loading=loading.active or loading.beside)
     return OK
 
 

@@ -17,6 +17,7 @@ from node.config.lines import FILE_ONLY
 from node.config.rewrite import read_text, rewritten, write_text
 from node.config.table import (
     BY_NAME,
+    CACHE,
     CLUSTER_ENABLED,
     DIR,
     REPLICAOF,
@@ -43,6 +44,7 @@ class Config:
         self.other_sources: list[tuple[str, bytes]] = []  # what was read after the file, and from where
         self.on_rewritten: list[Hook] = []
         self._left_out: set[Directive[Any]] = set()
+        self.implied: set[Directive[Any]] = set()  # by the mode, at the start
         self._other_lines: dict[str, Callable[[], Iterable[bytes]]] = {}
         self._values: dict[Directive[Any], Any] = {directive: directive.default for directive in TABLE}
         self._values[DIR] = os.getcwd()
@@ -64,6 +66,11 @@ class Config:
     def store(self, directive: Directive[T], value: T) -> None:
         """Set a value without checks or hooks: at startup, or after a command (REPLICAOF) has applied it."""
         self._update({directive: value})
+
+    def imply(self, directive: Directive[Any], text: str) -> None:
+        """Stores a value that replaces Redis's default. From then on, no file may rely on either default."""
+        self.store(directive, directive.parse([text]))
+        self.implied.add(directive)
 
     def on_change(self, directive: Directive[T], hook: Callable[[T], None]) -> None:
         """Call `hook` with each new value that CONFIG SET gives; it may raise ConfigError to refuse it.
@@ -212,7 +219,10 @@ class Config:
     def _lines(self, directive: Directive[Any]) -> list[FileLine]:
         if directive is REPLICAOF and self[CLUSTER_ENABLED]:
             return []
-        return directive.lines(self._values[directive])
+        lines = directive.lines(self._values[directive])
+        if directive is CACHE or directive in self.implied:  # Redis could not read `cache`
+            return [line._replace(forced=directive is not CACHE) for line in lines]
+        return lines
 
     def rewrite(self, *, everything: bool = False) -> None:
         """CONFIG REWRITE; with `everything`, directives at their defaults are written too.

@@ -43,6 +43,7 @@ from node.config.table import (
 
 COMMAND_LINE = "the command line"
 _INCLUDE_DEPTH = 16
+_BARE: dict[tuple[bytes, ...], bytes] = {(b"save",): b'""', (b"cache",): b"yes"}
 _PORT_MAX = 65535
 SENTINEL_PORT = 26379
 _DEPRECATED = frozenset((b"list-max-ziplist-entries", b"list-max-ziplist-value", b"lua-replicate-commands"))
@@ -124,14 +125,14 @@ def _options(args: Iterable[str], path: str) -> bytes:
     """Converts `--name value` options to configuration lines.
 
     An argument with two dashes starts a new option only if the previous option has a value, since a value may
-    start with dashes too. As in redis-server, a bare --save is an exception: it means `save ""`.
+    start with dashes too. The exceptions are a bare --save, as in redis-server, and a bare --cache.
     """
     lines: list[list[bytes]] = []
     complete = True
     for arg in args:
         encoded = os.fsencode(arg)
-        if lines and lines[-1] == [b"save"] and arg.startswith("--"):
-            lines[-1].append(b'""')
+        if lines and tuple(lines[-1]) in _BARE and arg.startswith("--"):
+            lines[-1].append(_BARE[tuple(lines[-1])])
             complete = True
         if complete and arg.startswith("--"):
             lines.append([encoded[2:].strip()])
@@ -144,8 +145,8 @@ def _options(args: Iterable[str], path: str) -> bytes:
         else:
             lines[-1].append(quote(encoded))
             complete = True
-    if lines and lines[-1] == [b"save"]:
-        lines[-1].append(b'""')
+    if lines and tuple(lines[-1]) in _BARE:
+        lines[-1].append(_BARE[tuple(lines[-1])])
     return b"".join(b" ".join(line) + b"\n" for line in lines)
 
 

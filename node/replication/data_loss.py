@@ -44,7 +44,7 @@ from typing import NamedTuple
 
 from node.base.plurals import plural
 from node.config.config import Config
-from node.config.table import CLUSTER_ENABLED, REPLICA_REFUSE_EMPTY_PRIMARY
+from node.config.table import CACHE, CLUSTER_ENABLED, REPLICA_REFUSE_EMPTY_PRIMARY
 from node.dataset.database import Database
 from node.persistence.snapshot import StreamPosition
 
@@ -129,7 +129,7 @@ def is_data_loss(keys: int, held: int) -> bool:
 def refuses_data_loss(config: Config) -> bool:
     """Whether replica-refuse-empty-primary is in effect."""
     chosen = config[REPLICA_REFUSE_EMPTY_PRIMARY]
-    return chosen == "yes" or (chosen == "auto" and config[CLUSTER_ENABLED])
+    return chosen == "yes" or (chosen == "auto" and (config[CLUSTER_ENABLED] or not config[CACHE]))
 
 
 def has_lost_data(config: Config, databases: Sequence[Database], position: StreamPosition | None) -> bool:

@@ -9,6 +9,7 @@ from node.acl.service import Acl, require_deletable
 from node.acl.user import DEFAULT, User
 from node.base.errors import CommandError
 from node.config.config import Config
+from node.config.mode import with_implied
 from node.config.table import BY_NAME, REQUIREPASS
 from node.registry.args import SYNTAX
 from node.resp.encode import OK, integer
@@ -75,7 +76,7 @@ def set_directives(config: Config, acl: Acl, args: Sequence[bytes], is_loading: 
     """Only applying values shows whether they are valid. Raises CommandError."""
     if len(args) % 2:
         raise CommandError(SYNTAX)
-    pairs = list(zip(args[::2], args[1::2], strict=True))
+    pairs = with_implied(list(zip(args[::2], args[1::2], strict=True)))
     for name, _ in pairs:
         if (known := BY_NAME.get(name.lower())) and known.mutable and is_of_one_node(known):
             raise CommandError(

@@ -10,10 +10,11 @@ import json
 import os
 from collections.abc import Iterable
 from contextlib import suppress
+from typing import Any
 
 from node.base.folder import Folder, PathIn
 from node.config.config import Config
-from node.config.directive import ConfigError
+from node.config.directive import ConfigError, Directive
 from node.config.rewrite import write_text
 from node.config.table import CLUSTER_CONFIG_FILE
 from node.shared_settings.directives import shareable
@@ -105,14 +106,17 @@ class SavedSettings:
             if (value := self.entries[name].value) is not None
         }
 
-    def restore_directives(self) -> None:
+    def restore_directives(self) -> set[Directive[Any]]:
         """Overrides the configuration that has just been read, before any service uses it."""
+        restored = set()
         for name, text in self.in_force(DIRECTIVE).items():
             try:
                 directive = shareable(parts_of(name)[1])
                 self._config.store(directive, directive.parse_text(text, self._config[directive]))
+                restored.add(directive)
             except ConfigError as refused:
                 self.put_off(name, refused.reason)
+        return restored
 
     def put_off(self, name: str, reason: str) -> None:
         self.held.pop(name, None)

@@ -23,7 +23,7 @@ from ctl.changes.execute.change import (
 from ctl.changes.execute.journal.deployment import Deployment
 from ctl.changes.execute.journal.journal import at_work, unfinished
 from ctl.changes.execute.only_copy import require_other_copies
-from ctl.changes.plan.change import Change, Move, Roster, Step
+from ctl.changes.plan.change import Change, Leave, Move, Roster, Step
 from ctl.changes.plan.change_file import to_json
 from ctl.changes.render.change import done_line, outcome_line, plan_document, print_plan
 from ctl.changes.render.change_page import change_page
@@ -51,6 +51,7 @@ from ctl.repair.execute.fix import apply_repairs
 from ctl.roles.commands.successors import replica_comparison
 from ctl.roles.execute.durable import required_replicas
 from ctl.roles.plan.durable import require_writable_targets, write_risks
+from ctl.roles.plan.records import after_moves
 from ctl.roles.plan.voters import voter_risks
 from ctl.slots.execute.capacity import find_shortages
 from ctl.slots.execute.estimate import costs_of
@@ -246,6 +247,8 @@ async def build(
         await require_surviving_copies(fleet, snapshot, steps)
     await require_other_copies(fleet, snapshot, steps)
     moves = [step for step in steps if isinstance(step, Move)]
+    if not any(isinstance(step, Leave) for step in steps):
+        steps += after_moves(snapshot, moves)
     required = await required_replicas(fleet, snapshot)
     require_writable_targets(snapshot, moves, required)
     require_working_aofs(snapshot, moves)

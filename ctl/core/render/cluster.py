@@ -80,12 +80,14 @@ def print_status(
     cluster it prints totals and what is wrong, unless `show_all`.
     """
     if show_all or not snapshot.is_large:
-        console.print(summary(snapshot, known, label))
+        console.print(summary(snapshot, known, label).append(f" · {snapshot.mode}"))
         _print_members(console, snapshot, snapshot.members)
         _print_one_address(console, snapshot)
         return
     findings = [] if label else lasting(snapshot, known)
-    console.print(summary(snapshot, label=label or condition_by(snapshot, findings)))
+    console.print(
+        summary(snapshot, label=label or condition_by(snapshot, findings)).append(f" · {snapshot.mode}")
+    )
     console.print(Text(_totals(snapshot)))
     _print_one_address(console, snapshot)
     if problems := Counter(finding.code for finding in findings if finding.is_problem):

@@ -60,6 +60,7 @@ def cluster(snapshot: ClusterSnapshot) -> dict[str, Json]:
         "archive_lag_s": snapshot.archive_lag_s,
         "current_epoch": max((view.current_epoch for view in snapshot.views), default=0),
         "proxy_urls": proxy_urls(snapshot),
+        "mode": snapshot.mode,
         "one_shard": snapshot.is_one_shard,
         "unsharded_databases": [{"db": db, "slot": database_slot(db)} for db in snapshot.unsharded],
         "voters": voters(snapshot),

@@ -21,6 +21,7 @@ from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number
 from ctl.health.plan.findings import backups, disks, logins, nodes, replication, streams
 from ctl.health.plan.findings.finding import SEVERITIES, Check, Finding
 from ctl.roles.plan.durable import CONFIRMED
+from ctl.roles.plan.modes import DISK_FACTOR, TO_DURABLE, small_disks
 from ctl.snapshot import Member, keys_by_database
 from ctl.text import listed
 
@@ -124,18 +125,21 @@ def durability(examination: Examination) -> Iterator[Finding]:
         for member in examination.answering()
         if (text := examination.directive(member, CONFIRMED)) is not None
     }
-    if not any(wanted.values()):
+    recorded = examination.where(lambda member: bool(member.view and member.view.wants_record))
+    if not (recorded or any(wanted.values())):
         return
     # A node that is promoted adopts the minimum of its shard's record.
-    without = examination.where(lambda member: wanted.get(member.node_id) == 0 and not _minimum(member))
+    without = examination.where(
+        lambda member: wanted.get(member.node_id) == 0 and not (_minimum(member) or member in recorded)
+    )
     if without:
         yield Finding(
             "warning",
             "partly-durable",
-            f"{CONFIRMED} is set, but not on {everywhere(examination, without)}",
+            f"the durable mode is on, but not on {everywhere(examination, without)}",
             "A primary among them acknowledges writes that no replica has.",
             ids(without),
-            f"ctl cluster set-config {CONFIRMED} {max(wanted.values())}",
+            f"ctl cluster set-config {CONFIRMED} {most}" if (most := max(wanted.values())) else TO_DURABLE,
         )
     unsynced = examination.where(
         lambda member: (
@@ -158,6 +162,7 @@ def durability(examination: Examination) -> Iterator[Finding]:
         primary
         for primary in snapshot.primaries
         if primary.line.slots
+        and wanted.get(primary.node_id)
         and len(snapshot.replicas_of(primary.node_id))
         < (_minimum(primary) or wanted.get(primary.node_id, 0) + 1)
     ]
@@ -172,6 +177,20 @@ def durability(examination: Examination) -> Iterator[Finding]:
             ids(bound),
             "Add another replica to each: ctl cluster add-node HOST:PORT --replica-of NODE",
         )
+
+
+def disk_space(examination: Examination) -> Iterator[Finding]:
+    for disk in small_disks(examination.snapshot, DISK_FACTOR):
+        if any(member.view and member.view.is_durable for member in disk.members):
+            yield Finding(
+                "warning",
+                "small-disk",
+                f"the disk of {everywhere(examination, disk.members)} has {size(disk.room_bytes)} for the "
+                f"append-only files, which may need {size(DISK_FACTOR * disk.data_bytes)}",
+                "While a disk is full, its nodes refuse writes.",
+                ids(disk.members),
+                "Enlarge it, or free some space.",
+            )
 
 
 def _minimum(member: Member) -> int:
@@ -353,6 +372,7 @@ CHECKLIST: tuple[ChecklistItem, ...] = (
     bus_protection,
     persistence,
     durability,
+    disk_space,
     memory_limit,
     evictable_databases,
     *load.CHECKLIST,

@@ -43,7 +43,7 @@ from ctl.core.execute.connect.tls import TlsOptions
 from ctl.core.plan.engines import INSTALLED, check_releases
 from ctl.errors import CtlError, UsageError
 from ctl.local.execute.baseline import record_start
-from ctl.local.execute.bus_protection import fit_bus_protection
+from ctl.local.execute.fitting import fit_files
 from ctl.local.execute.includes import record_included
 from ctl.local.execute.node_conf import ZONE, Directive, directory_of, render, shifted
 from ctl.local.execute.node_files import NODES_CONF, nodes_file, read_directives, remove_tree
@@ -513,7 +513,7 @@ def launch(cluster: LocalCluster, nodes: Sequence[LocalNode], server: tuple[str,
     if OWN_SERVER in programs.values():
         require_current(cluster)
     for program in set(programs.values()):
-        fit_bus_protection((conf for conf in programs if programs[conf] == program), program)
+        fit_files((conf for conf in programs if programs[conf] == program), program)
     for node in nodes:
         if not node.is_sentinel:
             record_start(cluster.conf_path(node))

@@ -90,7 +90,10 @@ def common_directives(cluster: LocalCluster, without: Sequence[str] = ()) -> Ite
     """The template's directives, except node-specific ones and the users in `without`. Raises CtlError."""
     conf = cluster.conf_path(pattern(cluster))
     users = _own_users(conf)
-    for name, value in _template_lines(conf):
+    lines = _template_lines(conf)
+    if not dict(lines).keys() & {"appendonly", "include"}:  # Redis's default, which is not a new node's
+        yield "appendonly", "no"
+    for name, value in lines:
         if name == "aclfile" and users:
             yield name, quoted(str(users[1]))
         elif name not in OF_ONE_NODE and not (name == "user" and value.partition(" ")[0] in without):

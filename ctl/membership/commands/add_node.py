@@ -24,7 +24,9 @@ from ctl.membership.execute.create import resolve
 from ctl.membership.plan.add_remove import check_role, place_node, plan_add, zones_of
 from ctl.membership.plan.create import require_empty
 from ctl.membership.plan.placement import Location
+from ctl.roles.execute.durable import to_cache
 from ctl.roles.plan.failover import find_one
+from ctl.roles.plan.records import lacks_voters, with_voter
 from ctl.roles.plan.voters import WITNESS_ZONE, with_witness
 from ctl.slots.plan import one_shard
 from ctl.slots.plan.unsharded import require_agreement
@@ -117,11 +119,17 @@ def command(
         steps = plan_add(snapshot, at, view, primary, equipment, location.zone)
         if view is not None:
             require_empty([view])
+        risks = equipment.risks
+        if view is not None and not view.record_state:
+            conversion, risk = await to_cache(fleet, snapshot)
+            steps, risks = (*conversion, *steps), (*risk, *risks)
+        elif primary is not None and lacks_voters(snapshot, len(snapshot.members) + 1):
+            steps += with_voter(snapshot, at, view, location.zone)
         role = f"as a replica of {primary.name}" if primary else "as a primary without slots"
         if witness:
             steps, role = (*steps, with_witness(snapshot, at, view, location.zone)), "as a witness"
         role += f", in zone {location.zone}" if location.zone else ""
-        return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *equipment.risks)
+        return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *risks)
 
     make_change(opts, plan)
 

@@ -28,7 +28,9 @@ from ctl.core.commands.common import (
     yes_option,
 )
 from ctl.core.commands.durations import Duration
+from ctl.core.execute.connect.call import call_each
 from ctl.core.execute.connect.fleet import Credentials, Fleet
+from ctl.core.execute.read.gather import refused
 from ctl.core.execute.read.inspection import inspection_of
 from ctl.core.execute.read.sharing import require_admitted
 from ctl.core.execute.read.users import unite_users
@@ -38,7 +40,7 @@ from ctl.core.plan.steps import Note, OnEvent
 from ctl.core.render.progress import progress_with_notes
 from ctl.errors import StoppedByUserError, UsageError
 from ctl.local.execute.cluster import server_command
-from ctl.local.execute.node_conf import ZONE, Directive, parse_options, with_password
+from ctl.local.execute.node_conf import ZONE, Directive, parse_options, unquoted, with_password
 from ctl.local.execute.open_access import OPEN, is_open_despite_password
 from ctl.local.execute.start import start_nodes, stopped_among
 from ctl.membership import render as created
@@ -56,10 +58,22 @@ from ctl.membership.execute.create import (
 )
 from ctl.membership.plan.create import Layout, plan_layout, with_voters
 from ctl.roles.plan.durable import POLICY, durable_directives
+from ctl.roles.plan.modes import (
+    CACHE,
+    DURABLE_NOTE,
+    TO_DURABLE,
+    cache_note,
+    mode_directives,
+    weakening_directive,
+)
+from ctl.roles.plan.records import support_records
 from ctl.roles.plan.voters import check_write_alone
 from ctl.slots.plan.one_shard import NODES, ONE_SHARD, PROXY_PORT, require_one_primary
 from ctl.slots.plan.unsharded import require_agreement
 from ctl.snapshot import Address, ClusterSnapshot, NodeView, server_name
+from ctl.text import listed
+from node.base.modes import CACHE_VARIABLE
+from node.resp.client import ReplyError
 
 DIRECTIVES = "ctl.directives"
 LOCAL_ONLY = (
@@ -91,9 +105,17 @@ class CreateVerb(Verb):
         return super().parse_args(ctx, args)
 
 
-def durable_option(function: Decorated) -> Decorated:
-    help_text = "Acknowledge a write only after replicas have confirmed it."
-    return click.option("--durable", is_flag=True, help=help_text)(function)
+def mode_options(function: Decorated) -> Decorated:
+    cache = click.option(
+        "--cache",
+        is_flag=True,
+        envvar=CACHE_VARIABLE,
+        help=f"Acknowledge writes at once, although a failure may lose them.  [env var: {CACHE_VARIABLE}]",
+    )
+    durable = click.option(
+        "--durable", is_flag=True, help="Always wait for a replica: refuse writes while too few are up."
+    )
+    return cache(durable(function))
 
 
 def _witness(text: str | Address) -> str | Address:
@@ -114,7 +136,7 @@ def _witness(text: str | Address) -> str | Address:
 @click.option(
     "--voters/--no-voters",
     default=None,
-    help="Let replicas vote in a failover.  [default: if durable, or with one or two shards]",
+    help="Let replicas vote in a failover.  [default: unless it is a cache with three shards or more]",
 )
 @click.option(
     "--witness",
@@ -129,11 +151,11 @@ def _witness(text: str | Address) -> str | Address:
     is_flag=True,
     help=f"Take any keys, like a single server: {NODES} nodes and proxy port {PROXY_PORT} by default.",
 )
-@durable_option
+@mode_options
 @click.option(
     "--write-alone",
     is_flag=True,
-    help="With --durable: the last node of a shard goes on writing, with one copy.",
+    help="The last node of any shard goes on writing, with one copy.",
 )
 @click.option(
     "--proxy-port",
@@ -186,6 +208,8 @@ def command(
     _check_witness(witness, addresses, voters=voters)
     if addresses:
         _reject_local_options(ctx, directives)
+        makes_cache = _is_given(ctx, "cache") or voters is False  # the variable is for new nodes only
+        opts = replace(opts, makes_cache=makes_cache, expects_cache=makes_cache or local_options["cache"])
         addresses += (witness,) if isinstance(witness, Address) else ()
         _make_of_running(addresses, replicas, given, opts)
         return
@@ -193,11 +217,15 @@ def command(
         local_options["nodes"] = _nodes_of_one_shard(ctx)
         local_options["proxy_port"] = local_options["proxy_port"] or PROXY_PORT
         replicas = local_options["nodes"] - 1
-    spec = _local_spec(replicas=replicas, credentials=given, directives=directives, **local_options)
+    spec, note = _local_spec(
+        replicas=replicas, voters=voters, credentials=given, directives=directives, **local_options
+    )
     spec = replace(spec, node_count=spec.node_count + opts.witness, voters=voters, witness=opts.witness)
     if local_options["write_alone"]:
-        check_write_alone(spec.node_count, durable=local_options["durable"], voters=voters)
-    _make_local(spec, opts, named=needs_directory())
+        check_write_alone(
+            spec.node_count, durable=local_options["durable"] or not local_options["cache"], voters=voters
+        )
+    _make_local(spec, opts, note, named=needs_directory())
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +238,8 @@ class CreateOptions:
     as_json: bool
     voters: bool | None
     witness: bool
+    makes_cache: bool = False  # of nodes that are running
+    expects_cache: bool = False
 
 
 def _nodes_of_one_shard(ctx: click.Context) -> int:
@@ -250,16 +280,18 @@ def _make_of_running(
         created.show_layout(layout)
     confirm("Create this cluster?", yes=opts.yes, as_json=opts.as_json)
     with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
-        snapshot = run(lambda: _join(layout, credentials, on_event, opts.timeout_s))
+        snapshot = run(lambda: _join(layout, credentials, on_event, opts))
     created.show(snapshot, [*layout.notes, *notes], as_json=opts.as_json)
 
 
-def _make_local(spec: LocalSpec, opts: CreateOptions, *, named: bool) -> None:
+def _make_local(spec: LocalSpec, opts: CreateOptions, mode_note: str, *, named: bool) -> None:
     there = existing_local(spec) if opts.if_missing else None
     is_open = False
     with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
         if there is None:
             cluster, snapshot = run(lambda: create_local(spec, on_event, timeout_s=opts.timeout_s))
+            if note := DURABLE_NOTE if snapshot.mode == "durable" else mode_note:
+                on_event(Note(note))
         else:
             cluster = there
             waiting = run(lambda: stopped_among(there, there.nodes))
@@ -296,13 +328,16 @@ def _local_spec(
     host: str,
     zones: tuple[str, ...] | None,
     one_shard: bool,
+    cache: bool,
     durable: bool,
+    voters: bool | None,
     write_alone: bool,
     proxy_port: int | None,
     node_option: tuple[str, ...],
     directives: list[str],
     credentials: Credentials,
-) -> LocalSpec:
+) -> tuple[LocalSpec, str]:
+    """Also returns a note if the options make a cache without saying so."""
     parsed = with_password(parse_options(node_option, directives), credentials)
     check_host(host, parsed)
     if server not in (None, "shoal") and (password := dict(parsed).get("requirepass")):
@@ -311,8 +346,8 @@ def _local_spec(
         raise UsageError(f"--zones and the directive {ZONE} are mutually exclusive", "Give only one of them.")
     if write_alone:
         parsed = _with_defaults({POLICY: "shrink"}, parsed)
-    if durable:
-        parsed = with_durable(parsed, replicas, server)
+    cause = "--no-voters is given" if voters is False else ""
+    parsed, note = with_mode(parsed, replicas, server, cache=cache, durable=durable, cause=cause)
     if proxy_port is not None:
         _require_shoal("--one-shard" if one_shard else "--proxy-port", server)
         tls = credentials.tls is not None
@@ -330,7 +365,7 @@ def _local_spec(
         directives=tuple(parsed),
         credentials=credentials,
         zones=zones or (),
-    )
+    ), note
 
 
 def check_host(host: str, directives: Sequence[Directive]) -> None:
@@ -348,14 +383,35 @@ def check_host(host: str, directives: Sequence[Directive]) -> None:
         )
 
 
-def with_durable(given: Sequence[Directive], replicas: int, server: str | None) -> list[Directive]:
-    """Returns `given` plus the other directives that durable mode needs. Raises UsageError if it is not
-    possible.
+def with_mode(
+    given: Sequence[Directive],
+    replicas: int,
+    server: str | None,
+    *,
+    cache: bool,
+    durable: bool,
+    cause: str = "",
+) -> tuple[list[Directive], str]:
+    """Returns `given` plus the directives of the mode, and a note if a cache is only implied, as by `cause`.
+
+    Raises UsageError.
     """
-    if not replicas:
-        raise UsageError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
-    _require_shoal("--durable", server)
-    return _with_defaults(durable_directives(replicas), given)
+    values = {name: unquoted(value).lower() for name, value in given}
+    if durable:
+        if _is_given(click.get_current_context(), "cache"):
+            raise UsageError("--cache and --durable are mutually exclusive", "Give only one of them.")
+        if not replicas:
+            raise UsageError(
+                "--durable needs replicas, which confirm writes", "Leave it out: one copy is durable too."
+            )
+        _require_shoal("--durable", server)
+        return _with_defaults(durable_directives(replicas), given), ""
+    if server not in (None, "shoal"):
+        return list(given), "" if cache else cache_note(f"{server} has no durable mode")
+    if name := weakening_directive(values):
+        cause = f"{name} is given"
+    defaults = mode_directives(values, is_cache=cache or bool(cause))
+    return _with_defaults(defaults, given), cache_note(cause) if cause and not cache else ""
 
 
 def _require_shoal(option: str, server: str | None) -> None:
@@ -398,7 +454,12 @@ async def _plan(
     async with Fleet(credentials) as fleet:
         nodes = await ask_empty(fleet, await resolve(addresses))
         with_data = len(nodes) - opts.witness
-        layout = with_voters(plan_layout(nodes[:with_data], replicas), nodes[with_data:], opts.voters)
+        layout = with_voters(
+            plan_layout(nodes[:with_data], replicas),
+            nodes[with_data:],
+            opts.voters,
+            is_cache=opts.makes_cache,
+        )
         combined = ClusterSnapshot(tuple(nodes))
         servers = {member.server for member in combined.members}
         check_compatible(servers, "Name nodes that run the same server, or Shoal.")
@@ -411,6 +472,15 @@ async def _plan(
         followers = [each.address for shard in layout.shards for each in shard.replicas]
         lost = await own_libraries(fleet, followers, [shard.primary.address for shard in layout.shards])
         drift += (f"{node} loses its function library {name} as a replica." for node, name in lost.items())
+        caches = [str(node.address) for node in nodes if node.record_state and not node.is_durable]
+        if caches and not opts.expects_cache:
+            cause = f"{listed(caches, 'has')} the directives of a cache"
+            drift += (f"{cause}, and can lose acknowledged writes. Afterwards, run `{TO_DURABLE}`.",)
+        elif combined.mode != "cache" and not support_records(nodes):
+            drift.append(cache_note("Not all nodes run Shoal"))
+        elif combined.mode != "cache" and not caches:
+            drift += (cache_note("--no-voters is given"),) if opts.voters is False else ()
+            drift += () if opts.makes_cache else (DURABLE_NOTE,)
         return replace(layout, notes=(*layout.notes, *drift))
 
 
@@ -419,14 +489,19 @@ def _shares_users(nodes: Sequence[NodeView]) -> bool:
 
 
 async def _join(
-    layout: Layout, credentials: Credentials, on_event: OnEvent, timeout_s: float | None
+    layout: Layout, credentials: Credentials, on_event: OnEvent, opts: CreateOptions
 ) -> ClusterSnapshot:
     async with Fleet(credentials) as fleet:  # another cluster may have taken a node during the question
         await ask_empty(fleet, [node.address for node in layout.nodes])
         if _shares_users(layout.nodes):
             await unite_users(fleet, layout.nodes)
+        makes_cache = opts.makes_cache or not support_records(layout.nodes)
+        durable = [node.address for node in layout.nodes if node.wants_record and makes_cache]
+        for each in await call_each(fleet, durable, ("CONFIG", "SET", CACHE, "yes")):
+            if isinstance(each.reply, ReplyError):
+                raise refused(each.node, "to become a cache", each.reply)
     try:
-        return await join(layout, credentials, on_event, timeout_s=timeout_s)
+        return await join(layout, credentials, on_event, timeout_s=opts.timeout_s)
     except trio.Cancelled:
         raise StoppedByUserError(
             "interrupted: the nodes are running, but only partly joined",

@@ -148,7 +148,7 @@ async def join(context: ChangeContext, step: Join) -> None:
         if needs_new_id(newcomer) and not step.node:
             newcomer = await with_new_id(context.fleet, newcomer, context.note)
     await give_key(context.fleet, members, newcomer.address)
-    await _make_durable(context, newcomer, members)
+    await _give_mode(context, newcomer, members)
     await _run(context, plan_join(members, newcomer, must_serve=not context.joins_replica))
     on_event = partial(_say_waiting, context)
     await require_announced(context.fleet, [*members, newcomer], [newcomer], on_event, context.timeout_s)
@@ -183,8 +183,8 @@ async def _note_differences(context: ChangeContext, members: list[NodeView], new
             context.note(f"{newcomer.address} may lack the others' {field}, because {command} is refused.")
 
 
-async def _make_durable(context: ChangeContext, newcomer: NodeView, members: list[NodeView]) -> None:
-    """Gives a joining node the durable mode's directives, since it may be promoted."""
+async def _give_mode(context: ChangeContext, newcomer: NodeView, members: list[NodeView]) -> None:
+    """Gives a joining node the cluster's mode, since it may be promoted."""
     if not (values := await directives_for(context.fleet, newcomer, members)):
         return
     member = ClusterSnapshot((newcomer,)).member(newcomer.myself.node_id)

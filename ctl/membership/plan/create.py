@@ -194,14 +194,16 @@ def _notes(shards: Sequence[PlannedShard], voters: Sequence[NodeView] = ()) -> t
     return tuple(notes)
 
 
-def with_voters(layout: Layout, witnesses: Sequence[NodeView] = (), named: bool | None = None) -> Layout:
+def with_voters(
+    layout: Layout, witnesses: Sequence[NodeView] = (), named: bool | None = None, *, is_cache: bool = False
+) -> Layout:
     """Adds the witnesses and the named voters to a layout. Raises PlanError if the nodes cannot have them.
 
     Unless `named` decides, voters are named for a witness, and where the cluster `needs_voters`.
     """
     nodes, shard_count = [*witnesses, *layout.nodes], len(layout.shards)
     if named is None:
-        is_durable = all(node.record_state == "missing" for node in layout.nodes)
+        is_durable = not is_cache and all(node.wants_record for node in layout.nodes)
         named = needs_voters(shard_count, len(nodes), is_durable=is_durable) and are_capable(nodes)
     if not (named or witnesses):
         return layout

@@ -131,7 +131,7 @@ async def _start(
     home = trial.node_directory(node)
     own = [*part.settings, ("save", '""')]
     if not part.reads_own:
-        own = [(name, value) for name, value in own if name != "appendonly"]
+        own = [(name, value) for name, value in own if name != "appendonly"] + [("appendonly", "no")]
     local.lay_out(trial, lambda _: render(cluster.host, port, home, own, cluster.credentials.tls))
     _give_users(cluster, trial, part, step.name)
     what = f"the settings of {cluster.address(part.node)}"

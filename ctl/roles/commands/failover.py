@@ -110,7 +110,7 @@ def command(
         notes = _compare(where, snapshot, planned, timeout, as_json=as_json)
         require_complete(run(lambda: look(where)), planned.replica.node_id)  # that may have taken minutes
     else:
-        is_durable = planned.replica.view and planned.replica.view.record_state in ("active", "missing")
+        is_durable = planned.replica.view and planned.replica.view.wants_record
         is_outdated = planned.replica.link_state != "up" and newer_elsewhere(snapshot, planned.replica)
         if not as_json and (is_durable or is_outdated):
             warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")

@@ -21,6 +21,7 @@ from ctl.errors import CtlError, UsageError
 from ctl.health.plan.findings.stopped import suggest_start
 from ctl.health.plan.findings.voters import dead_voters
 from ctl.inspection import Inspection
+from ctl.roles.execute.durable import to_cache
 from ctl.roles.execute.voters import force_voters
 from ctl.roles.plan.failover import after_override, find_one
 from ctl.roles.plan.voters import (
@@ -78,7 +79,8 @@ def command(nodes: tuple[str, ...], auto: bool, primaries: bool, force: bool, **
             raise too_few_nodes()
         steps = plan_voters(snapshot, voters)
         title = "change the voters" if steps else "the cluster already has these voters"
-        return await build(fleet, snapshot, "voters", title, steps)
+        conversion, risks = await to_cache(fleet, snapshot) if primaries and steps else ((), ())
+        return await build(fleet, snapshot, "voters", title, (*conversion, *steps), *risks)
 
     if is_change or force:
         opts = without_outsiders(opts)

@@ -7,9 +7,11 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
+from ctl.changes.plan.change import Configure
 from ctl.core.execute.connect.fleet import Fleet, primary_exception
 from ctl.core.execute.read.gather import refused
-from ctl.core.execute.read.settings import CONFIG, settings_of
+from ctl.core.execute.read.settings import CONFIG, current_settings, settings_of
+from ctl.core.execute.read.sharing import can_share
 from ctl.errors import UnreachableError
 from ctl.roles.execute.failover import Interruption, WriteProbe
 from ctl.roles.plan.durable import (
@@ -23,6 +25,8 @@ from ctl.roles.plan.durable import (
     needs_replicas,
     required_by,
 )
+from ctl.roles.plan.modes import CACHE, CONVERSION_RISK
+from ctl.settings.plan import plan_set_config
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from node.resp.client import LinkError, ReplyError
 
@@ -37,13 +41,24 @@ async def required_replicas(fleet: Fleet, snapshot: ClusterSnapshot) -> dict[str
 
 
 async def directives_for(fleet: Fleet, newcomer: NodeView, members: Sequence[NodeView]) -> dict[str, str]:
-    """The directives of the durable mode that a joining node lacks. Raises CtlError."""
-    durable = [view for view in members if "confirmation_state" in view.info]
-    if not durable:
+    """The directives of the cluster's mode that a joining node lacks. Raises CtlError."""
+    durable = [view for view in members if view.wants_record or "confirmation_state" in view.info]
+    if not (durable or newcomer.wants_record):
         return {}
-    settings = await settings_of(fleet, [newcomer, *durable], DIRECTIVES, CONFIG)
+    settings = await settings_of(fleet, [newcomer, *(durable or members)], DIRECTIVES, CONFIG)
     own = settings.pop(newcomer.myself.node_id)
     return inherited_directives(settings.values(), own)
+
+
+async def to_cache(fleet: Fleet, snapshot: ClusterSnapshot) -> tuple[tuple[Configure, ...], tuple[str, ...]]:
+    """The step that ends the durable mode, if any, and its risk. The AOF stays on. Raises CtlError."""
+    if not any(view.wants_record for view in snapshot.views):
+        return (), ()
+    current = await current_settings(fleet, snapshot, DIRECTIVES)
+    values = next(iter(current.values())) | {CONFIRMED: "0"}
+    values |= {CACHE: "yes"} if CACHE in values else {}
+    is_shared = await can_share(fleet, snapshot)
+    return plan_set_config(snapshot, values, current, rewrite=True, is_shared=is_shared), (CONVERSION_RISK,)
 
 
 @asynccontextmanager

@@ -11,13 +11,14 @@ from statistics import mode
 
 from ctl.changes.plan.change import Leave, Move, Restart, Step
 from ctl.core.plan.steps import PlanError
+from ctl.roles.plan.modes import CACHE
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 from ctl.text import count, listed
 
 CONFIRMED = "min-replicas-to-acknowledge"
 CONNECTED = "min-replicas-to-write"
 POLICY = "min-replicas-policy"
-DIRECTIVES = ("appendonly", "appendfsync", POLICY, CONFIRMED)
+DIRECTIVES = (CACHE, "appendonly", "appendfsync", POLICY, CONFIRMED)
 GRACE_S = 30
 """How long a primary pauses writes for the restart of a replica."""
 
@@ -28,11 +29,18 @@ def durable_directives(replicas: int) -> Mapping[str, str]:
 
 
 def inherited_directives(members: Collection[Mapping[str, str]], own: Mapping[str, str]) -> dict[str, str]:
-    """What a joining node with the settings `own` must change, to be as durable as these members."""
-    durable = [each for each in members if each.get(CONFIRMED, "0") != "0"]
-    if not durable or CONFIRMED not in own:
+    """What a joining node with the settings `own` must change, to be in the mode of these members."""
+    durable = [each for each in members if each.get(CONFIRMED, "0") != "0" or each.get(CACHE) == "no"]
+    if not members or CONFIRMED not in own or not (durable or own.get(CACHE) == "no"):
         return {}
-    common = {name: mode(each.get(name, "") for each in durable) for name in DIRECTIVES}
+    defaults = {CACHE: "yes", CONFIRMED: "0"}  # for servers without them
+    common = {
+        name: mode(each.get(name, defaults.get(name, "")) for each in durable or members)
+        for name in DIRECTIVES
+        if name in own
+    }
+    if own.get(CACHE) != common.get(CACHE):  # the node would change those that are not named
+        return {name: value for name, value in common.items() if value}
     strictest = {"appendonly": "yes", "appendfsync": "always"}
     return {
         name: value
@@ -48,7 +56,8 @@ def confirmation(member: Member) -> str | None:
 
 def is_durable(snapshot: ClusterSnapshot) -> bool:
     """Whether every primary with slots currently has its writes confirmed."""
-    return all(confirmation(member) == "ok" for member in snapshot.primaries if member.line.slots)
+    states = (None, "ok") if snapshot.mode == "durable" else ("ok",)  # below three nodes: the own file
+    return all(confirmation(member) in states for member in snapshot.primaries if member.line.slots)
 
 
 def needs_replicas(member: Member) -> bool:
@@ -105,9 +114,9 @@ def single_failure_note(snapshot: ClusterSnapshot) -> str:
     """Sentences about the durable shards in which one failed node stops writes; empty if there are none."""
 
     def is_fragile(primary: Member) -> bool:
-        if primary.view is None or primary.view.record_state not in ("active", "missing"):
+        if primary.view is None or not primary.view.wants_record:
             return False
-        minimum = primary.view.minimum_copies or 2
+        minimum = primary.view.minimum_copies or (2 if confirmation(primary) else 1)
         return 0 < len(snapshot.replicas_of(primary.node_id)) < minimum
 
     fragile = [each.name for each in snapshot.slot_owners if is_fragile(each)]

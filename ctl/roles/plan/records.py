@@ -6,13 +6,16 @@ and waits until the records list the replicas.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 
-from ctl.changes.plan.change import SetVoters
+from ctl.changes.plan.change import Move, SetVoters
 from ctl.core.plan.engines import is_supported_shoal
+from ctl.core.plan.steps import PlanError
 from ctl.roles.plan.durable import CONFIRMED, POLICY, confirmation, unrecorded_replica
-from ctl.roles.plan.voters import best_voters, voter_steps
-from ctl.snapshot import ClusterSnapshot, Member, NodeView
+from ctl.roles.plan.modes import CACHE
+from ctl.roles.plan.voters import VOTERS_MIN, best_voters, voter_steps, wanted_voters, with_witness
+from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 
 
 def support_records(nodes: Iterable[NodeView]) -> bool:
@@ -46,15 +49,38 @@ def awaited_record(snapshot: ClusterSnapshot) -> str | None:
     if not (is_ready and snapshot.named_voters):
         return None
     for primary in lacking_records(snapshot):
-        if confirmation(primary) == "ok":
+        if confirmation(primary) in ("ok", None):
             return f"the shard of {primary.name} has no record yet"
     return next(filter(None, (unrecorded_replica(snapshot, view) for view in snapshot.views)), None)
 
 
 def after_setting(snapshot: ClusterSnapshot, settings: Mapping[str, str]) -> tuple[SetVoters, ...]:
     """The step that names voters, if nodes with these directives need them for their records."""
-    is_durable = settings.get(CONFIRMED, "0") != "0" and settings.get(POLICY, "").lower() != "degrade"
+    waits = settings.get(CONFIRMED, "0") != "0" or settings.get(CACHE, "").lower() == "no"
+    is_durable = waits and settings.get(POLICY, "").lower() != "degrade"
     return _first_voters(snapshot) if is_durable and support_records(snapshot.views) else ()
+
+
+def lacks_voters(snapshot: ClusterSnapshot, node_count: int) -> bool:
+    """Whether a durable cluster that has grown to this size can get its first voters now."""
+    is_ready = all(member.healthy and member.view and member.view.wants_record for member in snapshot.members)
+    return is_ready and node_count >= VOTERS_MIN and not snapshot.named_voters
+
+
+def with_voter(
+    snapshot: ClusterSnapshot, address: Address, view: NodeView | None, zone: str
+) -> tuple[SetVoters, ...]:
+    """The step that names the first voters with a joining replica; none if too few nodes have data."""
+    with suppress(PlanError):
+        return (with_witness(snapshot, address, view, zone),)
+    return ()
+
+
+def after_moves(snapshot: ClusterSnapshot, moves: Sequence[Move]) -> tuple[SetVoters, ...]:
+    """The step that names the first voters, once the primaries that get slots can be among them."""
+    if not (moves and lacks_voters(snapshot, len(snapshot.members))):
+        return ()
+    return voter_steps(snapshot, wanted_voters(snapshot, witnesses={move.target for move in moves}))
 
 
 def after_upgrade(
@@ -68,7 +94,11 @@ def after_upgrade(
         or (server and not is_supported_shoal(server))
     ):
         return ()
-    return _first_voters(snapshot) if any(map(confirmation, snapshot.slot_owners)) else ()
+    return (
+        _first_voters(snapshot)
+        if any(view.wants_record for view in snapshot.views) or any(map(confirmation, snapshot.slot_owners))
+        else ()
+    )
 
 
 def _first_voters(snapshot: ClusterSnapshot) -> tuple[SetVoters, ...]:

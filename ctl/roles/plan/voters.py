@@ -46,17 +46,13 @@ FORCE_WARNING = (
 
 def needs_voters(shard_count: int, node_count: int, *, is_durable: bool) -> bool:
     """Whether a new cluster gets named voters by default: to fail over at all, or to keep shards' records."""
-    return node_count >= VOTERS_MIN and (
-        shard_count < VOTERS_MIN or (is_durable and shard_count < node_count)
-    )
+    return node_count >= VOTERS_MIN and (shard_count < VOTERS_MIN or is_durable)
 
 
 def check_write_alone(node_count: int, *, durable: bool, voters: bool | None) -> None:
     """Raises ArgumentError if a new cluster with these options cannot have --write-alone."""
     if not durable:
-        raise ArgumentError(
-            "--write-alone needs --durable", "Without it, a primary never waits for replicas."
-        )
+        raise ArgumentError("--write-alone is not for a cache", "There, a primary never waits for replicas.")
     if voters is False or node_count < VOTERS_MIN:
         raise ArgumentError(
             "--write-alone needs named voters, which record the surviving node",
@@ -297,6 +293,5 @@ def voter_risks(snapshot: ClusterSnapshot, steps: Iterable[Step]) -> tuple[str, 
     effect = f", so {count(shards, 'shard')} cannot fail over automatically" if shards < VOTERS_MIN else ""
     return (
         f"The cluster returns to Redis's rule: only primaries with slots vote{effect}.",
-        *([WITHOUT_RECORDS] if any(view.record_state == "active" for view in snapshot.views) else []),
         f"`{AUTO}` names voters again, given three nodes or more that all support it.",
     )

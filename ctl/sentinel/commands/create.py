@@ -18,8 +18,8 @@ from ctl.membership.commands.create import (
     DIRECTIVES,
     CreateVerb,
     check_host,
-    durable_option,
-    with_durable,
+    mode_options,
+    with_mode,
 )
 from ctl.sentinel.commands.common import directory_option
 from ctl.sentinel.execute.local import SentinelSpec, create_watched
@@ -57,7 +57,7 @@ from ctl.sentinel.render import show_created
 @directory_option
 @click.option("--server", help="Run another server: redis-server, valkey-server.")
 @click.option("--host", default="127.0.0.1", show_default=True, help="Address that all of them listen on.")
-@durable_option
+@mode_options
 @click.option(
     "--node-option", multiple=True, metavar="NAME=VALUE", help="Directive for every server; repeatable."
 )
@@ -84,6 +84,7 @@ def command(
     directory: Path,
     server: str | None,
     host: str,
+    cache: bool,
     durable: bool,
     node_option: tuple[str, ...],
     timeout: float,
@@ -95,7 +96,7 @@ def command(
 
     They run in the background, in their own directory. If the primary fails, the sentinels promote a replica
     and tell clients its address. Directives for the servers may also follow after --, for example: ctl
-    sentinel create -- --appendonly yes
+    sentinel create -- --maxmemory 1gb
 
     With --password, servers and sentinels require it.
     """
@@ -103,8 +104,7 @@ def command(
     given = credentials(None, password)
     directives = with_password(parse_options(node_option, ctx.meta.get(DIRECTIVES, [])), given)
     check_host(host, directives)
-    if durable:
-        directives = with_durable(directives, replicas, server)
+    directives, _ = with_mode(directives, replicas, server, cache=cache, durable=durable)
     spec = SentinelSpec(
         directory=directory,
         host=host,

@@ -23,6 +23,7 @@ from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.health.plan.findings.drift import is_shareable
 from ctl.roles.plan.durable import CONFIRMED, POLICY, setting_risks
+from ctl.roles.plan.modes import CACHE, require_disk, with_implied
 from ctl.roles.plan.records import after_setting
 from ctl.settings.plan import (
     SNAPSHOT_PATH,
@@ -50,11 +51,13 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
     saved unless --no-rewrite is given. A Shoal cluster saves it apart from the configuration files, and it
     succeeds although a node is down: ctl names that node, and it catches up when it returns.
 
+    `cache no` converts a cache to the durable mode while it serves, and `cache yes` converts it back.
+
     To change a password, use rotate-password: requirepass needs all nodes, and locks out present clients.
     Other users can see a command's arguments, so give a first password by --stdin. requirepass also sets
     masterauth where that is in use, unless replicas have a masteruser of their own.
     """
-    given = pairs_of((*args, _typed(args[-1])) if reads else args)
+    given = with_implied(pairs_of((*args, _typed(args[-1])) if reads else args))
     opts = ChangeOptions.of(options)
     may_share = not no_rewrite and all(map(is_shareable, given))
 
@@ -84,8 +87,10 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         risks += turning_off(snapshot, values.get(ONE_SHARD, ""))
         if silent := [member.name for member in snapshot.members if not member.reachable]:
             risks += (f"{listed(silent, 'does')} not answer, and will get the change later.",)
-        if values.keys() & {CONFIRMED, POLICY}:
-            before, *_ = (await current_settings(fleet, snapshot, [CONFIRMED, POLICY])).values()
+        if values.get(CACHE, "").lower() == "no":
+            require_disk(snapshot)
+        if values.keys() & {CACHE, CONFIRMED, POLICY}:
+            before, *_ = (await current_settings(fleet, snapshot, [CACHE, CONFIRMED, POLICY])).values()
             naming = after_setting(snapshot, before | values)
             steps += naming
             if steps:

@@ -43,6 +43,7 @@ _FIELDS: Mapping[str, tuple[str, Callable[[str], int]]] = {
     "cluster-allow-replica-migration": ("allow_replica_migration", _either("yes", "no")),
     "cluster-migration-barrier": ("migration_barrier", _number(0)),
     "repl-ping-replica-period": ("repl_ping_period_ms", _number(1, unit=1000)),
+    "cache": ("is_durable", _either("no", "yes")),
     "min-replicas-to-acknowledge": ("must_acknowledge", _number(0)),
     "min-replicas-policy": ("may_degrade", _either("degrade", "refuse", "shrink")),
 }

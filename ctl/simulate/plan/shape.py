@@ -16,6 +16,7 @@ from ctl.inspection import Inspection, NodeFacts
 from ctl.membership.plan.create import primary_count
 from ctl.membership.plan.placement import Location, lay_out
 from ctl.roles.plan.durable import POLICY, durable_directives
+from ctl.roles.plan.modes import CACHE
 from ctl.roles.plan.voters import WITNESS_ZONE, check_write_alone, needs_voters, too_few_nodes, wanted_voters
 from ctl.simulate.plan.directives import settings_of
 from ctl.slots.plan.allocate import even_ranges
@@ -41,12 +42,13 @@ class ClusterShape:
     voters: bool | None = None
     witness: bool = False
     write_alone: bool = False
+    cache: bool = False
 
 
 def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
     """A healthy cluster of this shape, in which each view has only the node's own line.
 
-    The user's `directives` can make it durable too. Raises PlanError.
+    The user's `directives` can change its mode. Raises PlanError.
     """
     if shape.hosts > shape.nodes or shape.zones > shape.hosts:
         raise ArgumentError(
@@ -59,7 +61,9 @@ def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
     if shape.witness and shape.voters is False:
         raise ArgumentError("--witness and --no-voters are mutually exclusive", "A witness is a named voter.")
     if shape.write_alone:
-        check_write_alone(shape.nodes + shape.witness, durable=shape.durable, voters=shape.voters)
+        check_write_alone(
+            shape.nodes + shape.witness, durable=shape.durable or not shape.cache, voters=shape.voters
+        )
     primaries = primary_count(shape.nodes, shape.replicas)
     on = [index % shape.hosts for index in range(shape.nodes)]
     hosts = [f"10.0.{host // HOSTS_PER_SUBNET}.{host % HOSTS_PER_SUBNET + 1}" for host in on]
@@ -68,6 +72,7 @@ def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
     shard_of = {index: number for number, shard in enumerate(shards) for index in shard}
     ranges = even_ranges(primaries)
     config = {
+        **({} if shape.cache or shape.durable or shape.voters is False else {CACHE: "no"}),
         **(durable_directives(shape.replicas) if shape.durable else {}),
         **({POLICY: "shrink"} if shape.write_alone else {}),
     }

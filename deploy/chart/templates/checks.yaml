@@ -7,6 +7,8 @@
   {{- fail "Set either password or passwordSecret." }}
 {{- else if lt (int (include "shoal.mi" .Values.memory)) 256 }}
   {{- fail "memory must be at least 256Mi." }}
+{{- else if and .Values.durable .Values.cache }}
+  {{- fail "Set either cache or durable." }}
 {{- else if and .Values.durable (not .Values.replicas) }}
   {{- fail "The durable mode needs replicas." }}
 {{- else if and .Values.oneShard (ne (int .Values.shards) 1) }}

@@ -196,6 +196,9 @@ spec:
             {{- end }}
             {{- end }}
           env:
+            # For nodes with a new volume. The others keep their mode.
+            - name: SHOAL_CACHE
+              value: {{ ternary "yes" "no" (default false .Values.cache) | quote }}
             # Kubernetes 1.35 and later copy this label from the machine. Without it the variable is empty.
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}

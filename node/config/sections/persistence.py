@@ -7,6 +7,13 @@ from node.config.declare import choice, integer, memory, special, text, yes_no
 from node.config.kinds import INT_MAX, LONG_MAX, MB
 from node.config.special_kinds import SavePoint, SavePoints
 
+CACHE = yes_no(
+    "cache",
+    False,
+    "Acknowledge writes at once, with Redis's defaults for persistence. CONFIG SET also changes appendonly"
+    " and appendfsync (Shoal's own).",
+    deny_loading=True,
+)
 SAVE = special(
     "save",
     SavePoints(),

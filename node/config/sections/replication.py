@@ -45,7 +45,8 @@ REPLICA_REFUSE_EMPTY_PRIMARY = choice(
     ("yes", "no", "auto"),
     "auto",
     "Keep the replica's data if its primary restarts empty or with older data. In a cluster the replica takes"
-    " over, and that primary serves no clients meanwhile; auto is yes in a cluster (Shoal's own).",
+    " over, and that primary serves no clients meanwhile; auto is no only in a standalone cache"
+    " (Shoal's own).",
 )
 REPL_TIMEOUT = integer(
     "repl-timeout", 60, "Seconds of silence after which a replication link is closed.", low=1

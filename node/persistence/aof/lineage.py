@@ -8,6 +8,10 @@ which other servers skip. It names the AOF by a fingerprint, and counts only whi
 | `with AOF`     | was writing that AOF, and then exited         | loads the AOF                       |
 | `after AOF`    | had all of its data, and went on without it   | loads the snapshot, keeps the AOF   |
 | `beside AOF N` | never loaded it, but took writes on port N    | fails, unless it is on another port |
+| `of ID`        | was writing the AOF with that ID              | loads the AOF                       |
+
+Any other snapshot is ignored, as in Redis. But if no directive has asked for the AOF, whoever has just put a
+snapshot there expects it to be loaded. So the node then refuses to start.
 """
 
 from __future__ import annotations
@@ -63,6 +67,18 @@ class Lineage:
             self._after = after
         return field == after
 
+    def require_no_later_snapshot(self, aof_id: str, written_s: float) -> None:
+        """For an AOF that was loaded. Raises AofError."""
+        path = self._config.resolve(self._config[directives.DBFILENAME])
+        if directives.APPENDONLY not in self._config.implied or not os.path.isfile(path):
+            return
+        is_own = self._after or _saved_field(path) == field_of(aof_id)
+        if not is_own and os.path.getmtime(path) > written_s:
+            raise AofError(
+                f"The snapshot {path} is newer than the AOF in {self._directory.path}, and was not saved "
+                "from it. Move away the one that you do not want, and start again."
+            )
+
     def supersede(self) -> None:
         """Records that memory has all that the AOF holds, and that later changes do not go there."""
         aof = _fingerprint(self._directory)
@@ -80,6 +96,11 @@ class Lineage:
     def field_without_aof(self) -> bytes:
         """The field for a snapshot while the AOF is off; empty if there is nothing to say."""
         return self._after or (self._beside if self._has_diverged or self._changes.total else b"")
+
+
+def field_of(aof_id: str) -> bytes:
+    """The field for a snapshot while the AOF grows."""
+    return b"of %b" % aof_id.encode()
 
 
 def _fingerprint(directory: AofDirectory) -> bytes:

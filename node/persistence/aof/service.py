@@ -29,7 +29,7 @@ from node.formats.rdb.primitives import RdbDialect
 from node.persistence import files
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
-from node.persistence.aof.lineage import Lineage
+from node.persistence.aof.lineage import Lineage, field_of
 from node.persistence.aof.rewrites import BackOff, NewBase, RewriteFigures
 from node.persistence.aof.states import NEXT, AofEvent, AofState
 from node.persistence.aof.writer import AofWriter
@@ -179,12 +179,13 @@ class Aof:
             raise AofError(f"Error writing to the AOF file: {refusal}")
 
     def snapshot_lineage(self, is_final: bool) -> bytes:
-        """How a snapshot of this instant relates to the files. While they grow, only a final one says so."""
+        """How a snapshot of this instant relates to the files."""
         if self._is_data_dropped():
             return b""
         if self.state is not AofState.ON:
             return self.lineage.field_without_aof()
-        return self.lineage.field_with_aof() if is_final and not self.writer.write_out() else b""
+        is_exact = is_final and not self.writer.write_out()
+        return self.lineage.field_with_aof() if is_exact else field_of(self._origin.id)
 
     def hold_files(self) -> None:
         """Keeps a rewrite from replacing the files during this command. Raises AofError."""

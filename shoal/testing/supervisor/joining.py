@@ -15,6 +15,7 @@ from ctl.errors import CtlError
 from ctl.membership.execute import create
 from ctl.membership.plan.convergence import unmet_condition
 from ctl.membership.plan.create import in_cluster, meet_command, plan_layout, with_voters
+from ctl.roles.plan.voters import VOTERS_MIN
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
 from shoal.testing.setups import TIMEOUT_S
 from shoal.testing.supervisor.rig import ignore
@@ -39,6 +40,7 @@ async def form(
     """
     views = await create.ask_empty(fleet, nodes)
     witnesses = [views.pop()] if witness else []
+    voters = voters or (len(views) >= VOTERS_MIN and all(view.is_durable for view in views))
     layout = with_voters(plan_layout(views, replicas, by_zone=False), witnesses, voters)
     if slots:
         if len(slots) != len(layout.shards):

@@ -31,7 +31,9 @@ from ctl.local.execute.node_conf import Directive, parse_options
 from ctl.local.execute.processes import Process, send_signal
 from ctl.membership.execute.create import credentials_of
 from ctl.restarts.execute.restart import start_again
+from ctl.roles.plan.modes import mode_directives
 from ctl.snapshot import Address
+from node.base.modes import CACHE_VARIABLE
 from node.resp.client import LinkError, Reply, ReplyError
 from shoal.testing.link import Error
 from shoal.testing.options import NodeOptions, Options
@@ -138,6 +140,11 @@ class Rig(ABC):
 
     def _directives(self, own: NodeOptions) -> tuple[Directive, ...]:
         defaults = {name: [value] for name, value in self._defaults(self._server(own)).items()}
+        given = {
+            name: values[-1] for name, values in (self._options.common.config | own.config).items() if values
+        }
+        if local.is_own(self._server(own)) and os.environ.get(CACHE_VARIABLE) != "yes":
+            defaults |= {name: [value] for name, value in mode_directives(given, is_cache=False).items()}
         allowed = (*_ALLOWED, "port" if self._options.tls else "tls-port")  # a second port, of the other kind
         return tuple(
             (name, value) if name in allowed else parse_options([f"{name}={value}"], ())[0]

@@ -104,7 +104,7 @@ def _if_failed(snapshot: ClusterSnapshot, member: Member, *, is_stuck: bool) -> 
             f"Restart it, or accept the loss of those writes: ctl cluster failover {able[0].name} --force",
         )
     best = best_replica(snapshot, member) if able else None
-    if best and best.view and best.view.record_state in ("active", "missing"):
+    if best and best.view and best.view.wants_record:
         return (
             f"{best.name} says: {best.view.election_wait}"
             if best.view.election_wait

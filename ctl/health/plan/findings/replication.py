@@ -147,7 +147,10 @@ def _if_refusing(inspection: Inspection, primary: Member) -> str:
 
 def missing_records(inspection: Inspection) -> Iterator[Finding]:
     snapshot = inspection.snapshot
-    if not (lacking := lacking_records(snapshot)):
+    lacking = lacking_records(snapshot)
+    if not lacking or (
+        snapshot.mode == "durable" and not (snapshot.named_voters or any(map(confirmation, lacking)))
+    ):
         return
     if not support_records(snapshot.views):
         action = "Run Shoal on every node: ctl cluster upgrade"

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from ctl.local.execute.bus_protection import fit_bus_protection
+from ctl.local.execute.fitting import fit_files
 from ctl.local.execute.prefork import OWN_SERVER
 from small_clusters import Create, send
 
@@ -43,10 +43,10 @@ def test_shoal_keeps_only_a_waiver_that_the_operator_wrote(tmp_path: Path, stric
     for shoal in (OWN_SERVER, (sys.executable, "-m", "node")):
         for text in (plain, f"{plain}{DIRECTIVE} no\n"):
             conf.write_text(text)
-            fit_bus_protection([conf], [strict])
+            fit_files([conf], [strict])
             assert f"{DIRECTIVE} no" in conf.read_text()
             for _ in range(2):
-                fit_bus_protection([conf], shoal)
+                fit_files([conf], shoal)
                 assert conf.read_text() == text
 
 
@@ -60,5 +60,5 @@ def test_protection_stays_if_it_is_wanted_or_not_in_the_way(
 ) -> None:
     (conf := tmp_path / "node.conf").write_text(text)
     for server in (strict, redis_server_path):
-        fit_bus_protection([conf], [server])
+        fit_files([conf], [server])
         assert conf.read_text() == text

@@ -1,8 +1,11 @@
-"""Fits `cluster-bus-port-protected-mode` in a node's file to the server that is about to read it.
+"""Fits a node's file to the server that is about to read it.
 
-Newer versions of Redis refuse a bus without TLS unless that directive is `no`, and servers that do not know
-it refuse the line. Versions do not tell them apart, because of backports and development builds. So the
-program is asked, with arguments that make it exit before it opens anything.
+Other servers refuse the directives of the durable mode. A standalone Shoal server whose file names no
+persistence would turn its AOF on, which an upgrade must not do.
+
+Newer versions of Redis refuse a bus without TLS unless `cluster-bus-port-protected-mode` is `no`, and servers
+that do not know it refuse the line. Versions do not tell them apart, because of backports and development
+builds. So the program is asked, with arguments that make it exit before it opens anything.
 
 Shoal's nodes protect their bus with the cluster's key, so only the operator may give them a `no`.
 """
@@ -21,13 +24,16 @@ from ctl.errors import CtlError
 from ctl.local.execute.node_conf import unquoted
 from ctl.local.execute.node_files import put, read_directives, read_text
 from ctl.local.execute.prefork import OWN_SERVER
+from ctl.roles.plan.durable import CONFIRMED, POLICY
+from ctl.roles.plan.modes import CACHE
 
 ANSWER_TIMEOUT_S = 20.0
 _WAIVER = re.compile(rf"""(?im)^[ \t]*{BUS_PROTECTION}[ \t]+["']?no["']?[ \t\r]*$\n?""")
+_OF_THE_MODE = re.compile(rf"(?im)^[ \t]*({CACHE}|{CONFIRMED}|{POLICY})[ \t].*\n?")
 _OWN_WAIVER = f"{BUS_PROTECTION} no\n"
 
 
-def fit_bus_protection(confs: Iterable[Path], server: Sequence[str]) -> None:
+def fit_files(confs: Iterable[Path], server: Sequence[str]) -> None:
     """Gives Redis a `no` above the file's heading, and takes it back for Shoal. A `yes` always stays.
 
     The node itself reports a file that cannot be read, or that could not be changed.
@@ -39,6 +45,13 @@ def fit_bus_protection(confs: Iterable[Path], server: Sequence[str]) -> None:
     for conf in confs:
         with suppress(CtlError):
             text, given = read_text(conf), {n: unquoted(value).lower() for n, value in read_directives(conf)}
+            if _OF_THE_MODE.search(text) and not is_shoal():
+                put(conf, text := _OF_THE_MODE.sub("", text))
+            elif (
+                not given.keys() & {"cluster-enabled", "sentinel", "include", "appendonly", CACHE}
+                and is_shoal()
+            ):
+                put(conf, text := f"{text}\nappendonly no\n")
             is_plain = given.get("cluster-enabled") == "yes" and given.get("tls-cluster") != "yes"
             if text.startswith(f"{_OWN_WAIVER}# Written by ctl") and is_shoal():
                 put(conf, text.removeprefix(_OWN_WAIVER))

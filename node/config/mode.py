@@ -1,0 +1,61 @@
+"""The two modes, durable and cache: which one a node starts in, and the directives that follow from it."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from node.base.modes import CACHE_VARIABLE, IMPLIED
+from node.config.config import Config
+from node.config.directive import Directive
+from node.config.table import (
+    APPENDFSYNC,
+    APPENDONLY,
+    CACHE,
+    MIN_REPLICAS_POLICY,
+    MIN_REPLICAS_TO_ACKNOWLEDGE,
+    SAVE,
+)
+
+
+def choose_mode(config: Config, given: Collection[Directive[Any]], was_cache: bool | None) -> None:
+    """Sets `cache` unless it is `given`, and then the persistence that it implies. Raises ConfigError.
+
+    `was_cache` is what nodes.conf says, if there is one: no restart changes a cluster's mode.
+    """
+    if CACHE in given:
+        is_cache = config[CACHE]
+    elif was_cache is not None:
+        is_cache = was_cache
+    elif chosen := os.environ.get(CACHE_VARIABLE):
+        is_cache = CACHE.parse([chosen]) or (APPENDONLY in given and not config[APPENDONLY])
+    else:
+        is_cache = any(each in given for each in (SAVE, APPENDONLY, APPENDFSYNC)) and not _syncs_each_write(
+            config
+        )
+    config.store(CACHE, is_cache)
+    for directive in () if is_cache else (APPENDONLY, APPENDFSYNC):
+        if directive not in given:
+            config.imply(directive, IMPLIED["no"][directive.name])
+
+
+def with_implied(pairs: Sequence[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Adds to the arguments of CONFIG SET what a change of `cache` implies."""
+    given = {name.lower(): value.lower() for name, value in pairs}
+    implied = IMPLIED.get(given.get(b"cache", b"").decode("latin-1"), {})
+    return [
+        *pairs,
+        *((name.encode(), implied[name].encode()) for name in implied if name.encode() not in given),
+    ]
+
+
+def _syncs_each_write(config: Config) -> bool:
+    return config[APPENDONLY] and config[APPENDFSYNC] == "always"
+
+
+def mode_name(config: Config) -> str:
+    """For INFO. A node whose directives let it lose writes is a cache, whatever `cache` says."""
+    waits = config[MIN_REPLICAS_TO_ACKNOWLEDGE] or not config[CACHE]
+    is_durable = waits and config[MIN_REPLICAS_POLICY] != "degrade" and _syncs_each_write(config)
+    return "durable" if is_durable else "cache"

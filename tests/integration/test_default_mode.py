@@ -1,0 +1,119 @@
+"""A node without directives for persistence syncs its AOF. Redis's directives keep their meaning."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+from redis import Redis, RedisError
+
+from ctl.local.execute.prefork import OWN_SERVER
+from shoal import testing
+from waiting import TIMEOUT_S, wait_until
+
+pytestmark = pytest.mark.usefixtures("default_mode")
+
+
+class Bare:
+    def __init__(self, stack, port, home, options):
+        home.mkdir(exist_ok=True)
+        self.port, self.home, self._stack = port, home, stack
+        self.command = [*OWN_SERVER, *options, "--port", str(port), "--dir", str(home)]
+        self.client = stack.enter_context(Redis(port=port, decode_responses=True))
+        self.start()
+
+    def start(self):
+        self._process = self._stack.enter_context(subprocess.Popen(self.command, stdout=subprocess.DEVNULL))
+        self._stack.callback(self._process.kill)
+        wait_until(lambda: not self.client.info()["loading"], "it serves", not_yet=RedisError)
+
+    def kill(self):
+        self._process.kill()
+        self._process.wait()
+
+    def persistence(self):
+        values = self.client.config_get("appendonly", "appendfsync")
+        return self.client.info()["durability_mode"], values["appendonly"], values["appendfsync"]
+
+
+@pytest.fixture
+def bare(tmp_path, free_port):
+    with ExitStack() as stack:
+        yield lambda *options: Bare(stack, port := free_port(), tmp_path / str(port), options)
+
+
+@pytest.mark.parametrize(
+    ("options", "wanted"),
+    [
+        ((), ("durable", "yes", "always")),
+        (("--cache",), ("cache", "no", "everysec")),
+        (("--save", "60 1"), ("cache", "no", "everysec")),
+        (("--appendonly", "yes"), ("cache", "yes", "everysec")),
+        (("--cache", "no", "--save", "60 1"), ("durable", "yes", "always")),
+    ],
+)
+def test_the_mode_of_a_new_node(bare, options, wanted):
+    assert bare(*options).persistence() == wanted
+
+
+def test_a_killed_primary_and_its_replica_keep_their_keys(bare):
+    primary = bare()
+    replica = bare("--replicaof", f"127.0.0.1 {primary.port}")
+    primary.client.mset({f"key:{number}": number for number in range(1000)})
+    wait_until(lambda: replica.client.dbsize() == 1000, not_yet=RedisError)
+    primary.kill()
+    primary.start()
+    primary.client.set("later", 1)
+    wait_until(lambda: replica.client.get("later"), not_yet=RedisError)
+    assert replica.client.dbsize() == 1001
+
+
+def test_a_rewritten_file_keeps_the_mode_and_suits_redis(bare, tmp_path):
+    (conf := tmp_path / "node.conf").write_text("")
+    node = bare(str(conf))
+    for value, wanted in (("yes", ("cache", "no", "everysec")), ("no", ("durable", "yes", "always"))):
+        node.client.config_set("cache", value)
+        wait_until(lambda: not node.client.info()["aof_rewrite_in_progress"])
+        node.client.config_rewrite()
+        node.kill()
+        node.start()
+        assert node.persistence() == wanted
+        assert "\ncache " not in conf.read_text()
+
+
+def test_a_snapshot_that_was_put_beside_the_aof_is_not_ignored(bare):
+    node, other = bare(), bare()
+    for each, key in ((node, "own"), (other, "restored")):
+        each.client.set(key, 1)
+        each.client.save()
+        each.kill()
+    node.start()  # beside its own snapshot
+    node.kill()
+    later_s = (node.home / "appendonlydir").stat().st_mtime + 60
+    os.utime(shutil.copy(other.home / "dump.rdb", node.home), (later_s, later_s))
+    ended = subprocess.run(node.command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    assert (ended.returncode, "Move away the one that you do not want" in ended.stdout) == (1, True)
+    shutil.rmtree(node.home / "appendonlydir")
+    node.start()
+    assert node.client.keys() == ["restored"]
+
+
+@pytest.mark.parametrize("first", ["yes", "no"])
+def test_a_member_keeps_its_mode_whatever_the_variable_says(bare, monkeypatch, first):
+    monkeypatch.setenv("SHOAL_CACHE", first)
+    node = bare("--cluster-enabled", "yes")
+    before = node.persistence()
+    node.kill()
+    monkeypatch.setenv("SHOAL_CACHE", "no" if first == "yes" else "yes")
+    node.start()
+    assert node.persistence() == before
+    assert before[0] == ("cache" if first == "yes" else "durable")
+
+
+@pytest.mark.parametrize(("config", "state"), [({}, b"active"), ({"cache": "yes"}, b"off")])
+def test_the_clusters_of_shoal_testing(config, state):
+    with testing.Cluster(shards=3, replicas=0, config=config) as cluster:
+        assert all(b"cluster_shard_record:" + state in node.call("INFO") for node in cluster.nodes)
