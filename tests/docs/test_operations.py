@@ -45,12 +45,12 @@ def directives(first: str) -> str:
 def test_three_durable_nodes_keep_a_default_pipeline_whole(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:
-    configuration = directives("cluster-enabled") + directives("min-replicas-to-acknowledge")
+    configuration = directives("cluster-enabled")
     (tmp_path / "node.conf").write_text(configuration)
     client = "redis.Redis('10.0.0.2', 7379, password='SECRET', socket_timeout=60)"
     write = f'python -c "import redis; {client}.pipeline().set(1, 1).set(2, 2).execute()"'
     machines = MACHINES.replace("?-????", "[1-3]-7000")
-    script = f"{machines}{typed(PAGE, 'Three durable nodes')}{write}{STATUS}"
+    script = f"{machines}{typed(PAGE, 'Three nodes')}{write}{STATUS}"
     assert "3 voters" in run_typed(script, tmp_path, private_network)
     logs = [path.read_bytes() for path in tmp_path.glob("*/appendonlydir/*.incr.aof")]
     commands = [b" ".join(re.findall(rb"\n(MULTI|SET|EXEC)\r", log)) for log in logs]
@@ -62,7 +62,7 @@ def test_every_line_for_several_machines_works_as_typed(
 ) -> None:
     """Each machine is an address of a network of the test's own."""
     (tmp_path / "node.conf").write_text(directives("cluster-enabled"))
-    script = typed(PAGE).replace(typed(PAGE, "Three durable nodes"), "") + typed("docs/resizing.md")
+    script = typed(PAGE).replace(typed(PAGE, "Three nodes"), "") + typed("docs/resizing.md")
     reported = run_typed(f"{MACHINES}{script}\n{STATUS}", tmp_path, private_network)
     assert "10.0.0.3:7001 is primary in place of 10.0.0.1:7000" in reported
     status = reported.rpartition("\ncluster ")[2]

@@ -144,14 +144,13 @@ def test_undoing_a_deletion(terminal: Terminal, directory: Path) -> None:
     ("heading", "shape", "directives"),
     [
         ("A cache", "3 primaries, 3 replicas", {"maxmemory-policy": "allkeys-lru", "appendonly": "no"}),
-        ("Queues", "1 primary, 2 replicas", {"maxmemory-policy": "noeviction", "appendonly": "yes"}),
         (
             "Data that must not be lost",
             "1 primary, 2 replicas",
-            {"maxmemory-policy": "noeviction", "appendfsync": "always", "min-replicas-to-acknowledge": "1"},
+            {"maxmemory-policy": "noeviction", "appendfsync": "always", "cache": "no"},
         ),
     ],
-    ids=["cache", "queues", "durable"],
+    ids=["cache", "durable"],
 )
 def test_a_set_up_is_as_described(
     terminal: Terminal, typed: Callable[..., str], heading: str, shape: str, directives: dict[str, str]

@@ -169,7 +169,9 @@ def strike(cluster, rng, kind):
 def play(shape, faults):
     rng, totals = Random(f"{shape} {os.environ.get('SHOAL_SEED', '1')}"), Counter()
     options, policy = SHAPES[shape]
-    config = {"min-replicas-to-acknowledge": 1, "min-replicas-policy": policy, "appendonly": "yes"}
+    is_default = (options["replicas"] == 1) == (policy == "shrink")  # the minimum that follows the shard
+    fixed = {"min-replicas-to-acknowledge": 1, "min-replicas-policy": policy, "appendonly": "yes"}
+    config = {"cache": "no"} if is_default else fixed
     kinds = ("kill", "pause", "partition", "failover") * 2 + (
         "kill two",
         "kill all",

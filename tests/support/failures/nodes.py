@@ -89,7 +89,7 @@ class Nodes:
             directives["cluster-proxy-tls-port" if self._tls else "cluster-proxy-port"] = PROXY_PORT
         if self.setup is Setup.DURABLE:
             directives |= {"appendonly": "yes", "appendfsync": "always"}
-            directives |= {} if self.peer else {"min-replicas-to-acknowledge": 1}
+            directives |= {} if self.peer else {"cache": "no"}
         if files := self.certificates:
             directives |= {"port": 0, "tls-port": PORT, "tls-cluster": "yes", "tls-replication": "yes"}
             directives |= {"tls-cert-file": files / "node.crt", "tls-key-file": files / "node.key"}

@@ -1,4 +1,4 @@
-"""A durable cluster under load loses no acknowledged write when machines lose what they had not synced."""
+"""The default cluster under load loses no acknowledged write when machines lose what they had not synced."""
 
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -32,7 +32,7 @@ def ask(ports, *request):
 
 
 @pytest.mark.parametrize("cut_count", [1, 6])
-def test_a_power_cut_loses_no_acknowledged_write(ctl, free_run, tmp_path, cut_count):
+def test_a_power_cut_loses_no_acknowledged_write(default_mode, ctl, free_run, tmp_path, cut_count):
     port, library = free_run(6), preloaded(DISK, tmp_path)
     ports, stop = range(port, port + 6), Event()
     acknowledged = {tag: [] for tag in TAGS}
@@ -52,7 +52,7 @@ def test_a_power_cut_loses_no_acknowledged_write(ctl, free_run, tmp_path, cut_co
         goals = {tag: len(members) + 50 for tag, members in acknowledged.items()}
         wait_until(lambda: all(len(acknowledged[tag]) > goals[tag] for tag in TAGS), "all shards take writes")
 
-    run("create", "--durable", "--write-alone", "--nodes", "6", "--base-port", str(port))
+    run("create", "--nodes", "6", "--base-port", str(port))
     with ThreadPoolExecutor(2 * len(TAGS)) as pool:
         writers = [pool.submit(write, tag, writer) for tag in TAGS for writer in range(2)]
         try:

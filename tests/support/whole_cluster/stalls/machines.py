@@ -67,7 +67,8 @@ class Machines(Nodes):
         if self.setup.appendonly:
             directives["appendonly"] = "yes"
         if self.setup.durable:
-            directives |= {"appendfsync": "always", "min-replicas-to-acknowledge": 1}
+            directives |= {"appendfsync": "always", "cache": "no"}
+            directives |= {"min-replicas-to-acknowledge": 1} if self.setup.replicas == 1 else {}
         if self.setup.transactions:
             directives["cluster-proxy-transactions"] = "yes"
         return directives
