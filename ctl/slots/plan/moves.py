@@ -111,7 +111,8 @@ def risks_of(snapshot: ClusterSnapshot, moves: Iterable[Move], *, atomic: bool) 
     targets = dict.fromkeys(move.target for move in moves)
     if bare := [m for m in map(snapshot.member, targets) if m and not _replicated(snapshot, m)]:
         names = listed([member.name for member in bare], "has")
-        risks.append(f"{names} no replica: slots moved there are lost in a failure.")
+        outcome = "unavailable" if snapshot.mode == "durable" else "lost"
+        risks.append(f"{names} no replica: slots moved there are {outcome} in a failure.")
     sources = {move.source for move in moves}
     is_saved = any(may_have_data_file(v.info) for v in snapshot.views if v.myself.node_id in sources)
     if is_saved and any(member.view and member.view.info.get("aof_enabled") == "0" for member in bare):

@@ -36,6 +36,10 @@ from node.resp.encode import RESP2
 _OF_ALL_NODES = ("clients", "threads", "stats", "cpu", "commandstats", "errorstats")
 _OF_PRIMARIES = ("memory", "persistence", "replication", "latencystats", "keyspace", "keysizes", "search")
 _EMPTY = ("cluster_info", "hotkeys")  # their commands are refused
+_OF_A_MACHINE = {
+    "memory": ("total_system_memory", "total_system_memory_human"),
+    "persistence": ("disk_total_bytes", "disk_free_bytes"),
+}
 _OF_ONE_SHARD = re.compile(r"slave.*|replica_.*|master_(?!failover_state).*|total_disconnect_.*")
 _DAY_S = 86400
 _LISTED_MEMBERS = 16
@@ -191,9 +195,8 @@ class InfoCollector:
         if not names and name in ("memory", "persistence", "replication"):
             names = self._own(name)
         fields = info_fields.combine(name, sections, names, self._shared.ledger.totals)
-        if name == "memory":  # nodes may share a machine
+        if system := _OF_A_MACHINE.get(name):  # nodes may share one
             hosts = {answer.member.ip: report[name] for answer, report in self._reports if name in report}
-            system = ("total_system_memory", "total_system_memory_human")
             fields |= info_fields.combine(name, list(hosts.values()), system, {})
         return fields
 

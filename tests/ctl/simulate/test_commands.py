@@ -141,7 +141,7 @@ def test_the_report_and_its_page(ctl: Any, tmp_path: Path) -> None:
         ("", "--nodes N simulates one that does not exist"),
         ("--zones 3", "--zones needs --nodes"),
         ("--write-alone", "--write-alone needs --nodes"),
-        ("--nodes 6 --write-alone", "--write-alone needs --durable"),
+        ("--nodes 6 --write-alone", "--write-alone is not for a cache"),
         ("--nodes 2 --durable --write-alone", "Add --witness"),
         ("--nodes 6 --addr 127.0.0.1:1", "--addr is for a running cluster"),
         ("--nodes 6 --hosts 2 --zones 3", "Each zone needs a host"),

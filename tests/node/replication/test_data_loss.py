@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node.config.config import Config
-from node.config.table import CLUSTER_ENABLED, REPL_DISKLESS_LOAD, REPLICA_REFUSE_EMPTY_PRIMARY
+from node.config.table import CACHE, CLUSTER_ENABLED, REPL_DISKLESS_LOAD, REPLICA_REFUSE_EMPTY_PRIMARY
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.persistence.snapshot import StreamPosition
@@ -34,11 +34,13 @@ def test_next_to_nothing_is_less_than_a_hundredth(keys: int, held: int, lost: bo
     ("chosen", "cluster", "refuses"),
     [("auto", True, True), ("auto", False, False), ("yes", False, True), ("no", True, False)],
 )
-def test_it_is_on_by_default_in_clusters(chosen: str, cluster: bool, refuses: bool) -> None:
+def test_it_is_on_by_default_except_in_a_standalone_cache(chosen: str, cluster: bool, refuses: bool) -> None:
     config = Config()
     assert config[REPLICA_REFUSE_EMPTY_PRIMARY] == "auto"
     config.store(REPLICA_REFUSE_EMPTY_PRIMARY, chosen)
     config.store(CLUSTER_ENABLED, cluster)
+    assert refuses_data_loss(config) == (chosen != "no")
+    config.store(CACHE, True)
     assert refuses_data_loss(config) == refuses
 
 
@@ -59,6 +61,7 @@ def test_a_primary_that_returns_empty_and_without_history_has_lost_its_data(
     config = Config()
     config.store(REPLICA_REFUSE_EMPTY_PRIMARY, chosen)
     config.store(CLUSTER_ENABLED, in_cluster)
+    config.store(CACHE, True)
     databases = [Database(index, Changes(), Policy()) for index in range(2)]
     for number in range(keys):
         databases[1].put(b"%d" % number, 0, b"v")

@@ -23,7 +23,7 @@ def shown(snapshot: ClusterSnapshot, width: int, what: Any = print_status) -> li
 @pytest.mark.parametrize("width", [80, 140])
 def test_status_fits_and_breaks_no_line(clusters: Any, width: int) -> None:
     text = shown(clusters.build(*clusters.three_shards()), width)
-    assert text[0] == "cluster ok · 3 primaries, 3 replicas · 16384 of 16384 slots · epoch 9"
+    assert text[0] == "cluster ok · 3 primaries, 3 replicas · 16384 of 16384 slots · epoch 9 · cache"
     assert len(text) == 2 + 6
     assert all(len(line) <= width for line in text)
     assert [line.split()[:3] for line in text[2:4]] == [
@@ -65,7 +65,10 @@ def test_failed_nodes_are_counted_apart_from_roles(clusters: Any) -> None:
     specs[3].slots, specs[3].primary = "0-5460", None
     edit = {(viewer, "a"): {"flags": {"fail"}} for viewer in "bcxyz"}
     text = shown(clusters.build(*specs, edit=edit), 140)
-    assert text[0] == "cluster warning · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 9"
+    assert (
+        text[0]
+        == "cluster warning · 3 primaries, 2 replicas, 1 failed · 16384 of 16384 slots · epoch 9 · cache"
+    )
     assert any("failed: connection refused" in line for line in text)
 
 
@@ -73,14 +76,14 @@ def test_a_node_that_does_not_answer_says_why(clusters: Any) -> None:
     specs = clusters.three_shards()
     specs[5].answers = False
     text = shown(clusters.build(*specs), 140)
-    assert text[0].endswith("1 node not answering")
+    assert text[0].endswith("1 node not answering · cache")
     assert any("unreachable: connection refused" in line for line in text)
 
 
 def test_a_large_healthy_cluster_is_three_lines(clusters: Any) -> None:
     snapshot = clusters.many_shards(20)
     assert shown(snapshot, 100) == [
-        "cluster ok · 20 primaries, 20 replicas · 16384 of 16384 slots · epoch 9",
+        "cluster ok · 20 primaries, 20 replicas · 16384 of 16384 slots · epoch 9 · cache",
         "40 nodes on 40 hosts · 819 to 820 slots per primary · 0 keys · 0B memory",
         "40 healthy nodes · `ctl cluster status --all` lists them",
     ]
