@@ -327,6 +327,7 @@ def test_a_replacement_may_have_the_address_of_a_seed(three: Cluster, recipe: Ru
     assert_serves(three, b"kept")
     for name in ("nodes.conf", "dump.rdb"):
         (lost.directory / name).unlink(missing_ok=True)
+    shutil.rmtree(lost.directory / "appendonlydir")
     lost.restart()
     recipe(three, SHOAL_ADDR=seeds, SHOAL_PASSWORD=PASSWORD, OLD_ID=lost_id, NEW=lost.address)
     write_everywhere(three, "replaced")

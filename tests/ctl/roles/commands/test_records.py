@@ -36,7 +36,9 @@ def test_set_config_the_autopilot_and_add_node_complete_the_mode(ctl, free_run, 
     ctl("set-config", "--yes", "min-replicas-to-acknowledge", "1", "appendonly", "yes")
     assert record_states(ctl) == {"active"}
 
-    assert "Without records" in ctl("voters", "--primaries", "--yes")
+    assert "The cluster becomes a cache" in " ".join(ctl("voters", "--primaries", "--yes").split())
+    assert record_states(ctl) == {"off"}
+    ctl("call", "CONFIG", "SET", "min-replicas-to-acknowledge", "1")
     assert "no-record" in ctl("check", "--json", status=None)
     (file := tmp_path / "shape.toml").write_text("replicas = 2\n")
     ctl("autopilot", str(file), "--once", "--yes")
