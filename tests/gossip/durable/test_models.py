@@ -30,6 +30,7 @@ def slow(*cases: str) -> list[object]:
         "lease",
         "handover",
         "key_move",
+        "commit",
         *slow("reservation", "data POSITIONS", "data STREAMS"),
     ],
 )
@@ -103,6 +104,19 @@ def test_the_invariant_holds(tmp_path: Path, case: str) -> None:
             "key_move NO_DELETED_COPIES",
             "key_move NO_CONFIRMED_TARGET",
             "key_move NO_DOUBT_AFTER_TIMEOUT",
+            # transactions across shards
+            "commit NO_WAIT_FOR_ALL_GRANTS",
+            "commit NO_LASTING_VOTE",
+            "commit NO_WAIT_FOR_REFUSAL",
+            "commit NO_WAIT_FOR_ANSWER",
+            "commit NO_LASTING_ANSWER",
+            "commit NO_ENTRY_BEFORE_ANSWER",
+            "commit NO_END_BY_QUESTION",
+            "commit NO_END_BY_ELECTION",
+            "commit NO_INHERITED_SLOTS",
+            "commit NO_WAIT_TO_FORGET",
+            "commit NO_EMPTY_TABLE",
+            "commit NO_DROP_FOR_VANISHED",
             # assumptions
             "data REJOIN NO_KEPT_FILES",
             "data FLOOR NO_KEPT_FLOOR",
@@ -124,3 +138,8 @@ def test_the_model_makes_progress(tmp_path: Path, case: str) -> None:
 @pytest.mark.slow
 def test_a_handover_can_be_abandoned(tmp_path: Path) -> None:
     assert check("handover RESUMES", tmp_path)
+
+
+@pytest.mark.parametrize("outcome", slow("RESOLVES", "ABORTS"))
+def test_shards_can_decide_a_transaction_by_themselves(tmp_path: Path, outcome: str) -> None:
+    assert check(f"commit {outcome}", tmp_path)
