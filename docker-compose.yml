@@ -37,7 +37,7 @@ x-node: &node
     - "16"
     - --cluster-unsharded-databases
     - "yes"
-    # Transactions there may span shards. They are isolated, but one can run in part if a node fails.
+    # Remove in 0.16: transactions across shards go on while some containers still run 0.14.
     - --cluster-proxy-transactions
     - "yes"
     # Of mem_limit. The rest is for the process and for the writes that wait for replicas: keep their limit at

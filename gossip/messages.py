@@ -241,7 +241,8 @@ SCRIPT_NOTES = int.from_bytes(b"ShoalLua")
 SUBSCRIBER_NOTES = int.from_bytes(b"ShoalSub")
 DISK_NOTES = int.from_bytes(b"ShoalDsk")
 SETTINGS_NOTES = int.from_bytes(b"ShoalSet")
-NOTE_TOPICS = (NOTES, PROXY_NOTES, SCRIPT_NOTES, SUBSCRIBER_NOTES, DISK_NOTES, SETTINGS_NOTES)
+COMMIT_NOTES = int.from_bytes(b"ShoalTxn")
+NOTE_TOPICS = (NOTES, PROXY_NOTES, SCRIPT_NOTES, SUBSCRIBER_NOTES, DISK_NOTES, SETTINGS_NOTES, COMMIT_NOTES)
 """The module IDs of `Core.send_note`. Releases that do not know an ID ignore its notes."""
 SEARCH_REQUESTS = int.from_bytes(b"ShoalSil")
 """The module ID of a request to search for the node whose ID is the payload (`gossip.bus.silence`)."""

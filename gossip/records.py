@@ -232,6 +232,9 @@ class DurableHost(Protocol):
     def has_held_reads(self) -> bool:
         """On a primary, whether a read waits for unconfirmed data, or was refused for it a moment ago."""
 
+    def has_undecided_parts(self) -> bool:
+        """On a primary, whether a transaction across shards waits for the other shards' answers."""
+
     def saved_position(self) -> SavedPosition | None:
         """The position of the files loaded at start; None if they had none, or the data was replaced."""
 

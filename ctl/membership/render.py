@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from ctl.core.plan.proxy import TRANSACTIONS, has_transactions, proxy_urls
+from ctl.core.plan.proxy import proxy_urls
 from ctl.core.render import json_output
 from ctl.core.render.cluster import print_layout, print_status
 from ctl.core.render.console import say, stderr, stdout
@@ -32,9 +32,6 @@ def show(snapshot: ClusterSnapshot, notes: Sequence[str] = (), *, as_json: bool)
 
 def _print_cluster(snapshot: ClusterSnapshot) -> None:
     print_status(stdout(), snapshot, label="ok")
-    if has_transactions(snapshot) and not snapshot.is_one_shard:
-        text = f"transactions may span shards ({TRANSACTIONS}); one that does can run in part if a node fails"
-        stdout().print(text, soft_wrap=True)
 
 
 def show_local(

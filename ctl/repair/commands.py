@@ -25,18 +25,20 @@ from ctl.core.commands.common import (
 from ctl.core.commands.durations import Duration
 from ctl.core.execute.read.full_disks import changes_topology, require_surviving_copies
 from ctl.core.execute.read.gather import require_own_addresses
+from ctl.core.plan.proxy import MAY_SPLIT, may_split_transactions
 from ctl.core.plan.steps import OnEvent
 from ctl.core.render import json_output
 from ctl.core.render.cluster import print_findings
 from ctl.core.render.console import say, stderr, stdout
 from ctl.core.render.formatting import plural
 from ctl.core.render.progress import progress
+from ctl.core.render.terminal import warn
 from ctl.errors import EXIT_FAILED
 from ctl.health.plan.check import check
 from ctl.health.plan.findings.stopped import suggest_start
 from ctl.inspection import Inspection
 from ctl.repair.execute.fix import can_lock, carry_out, diagnose, diagnose_afterwards, stable_inspection
-from ctl.repair.plan.fix import Diagnosis, FixOptions
+from ctl.repair.plan.fix import Diagnosis, FixOptions, dead_member
 from ctl.repair.plan.repairs import Keep
 from ctl.repair.render import document, print_diagnosis, print_left
 
@@ -108,6 +110,9 @@ def command(
     stops = dry_run or out is not None or not diagnosis.change.steps
     if not as_json:
         print_diagnosis(stdout() if stops else stderr(), diagnosis, looked.snapshot)
+        forgotten = [dead_member(looked.snapshot, name) for name in forget]
+        if may_split_transactions(looked.snapshot) and any(each.line.slots for each in forgotten):
+            warn(stderr(), MAY_SPLIT)
     if stops:
         if as_json:
             say(json_output.text({"done": False, **document(diagnosis)}))

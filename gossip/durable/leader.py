@@ -273,7 +273,9 @@ class Leader:
         ctx = self._ctx
         settings, have_leases_ended = ctx.settings, ctx.now_ms > self._leases_end_ms
         is_moving = bool(record.moves or self.moves.moving)  # the other shard relies on our record
-        if self._is_retiring or not (settings.minimum_copies or is_moving):
+        if self._is_retiring or not (
+            settings.minimum_copies or is_moving or self._host.has_undecided_parts()
+        ):
             return record.retired()
         wanted = self.moves.wanted(record)._replace(history=ctx.host.history())
         if not record.history:

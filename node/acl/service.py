@@ -15,7 +15,8 @@ Source: https://redis.io/docs/management/security/acl/
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from hmac import compare_digest
 from typing import NamedTuple, TypeVarTuple
@@ -125,6 +126,7 @@ class Acl(Logins):
         self._node_user = default_user()  # replaced when the first node logs in
         self._member = default_user()
         self._member.name = MEMBER_USER
+        self._acting: dict[Client, User] = {}
         self.node_secrets: Callable[[], set[bytes]] | None = (
             None  # the secrets of the cluster's nodes; None: no cluster
         )
@@ -252,7 +254,26 @@ class Acl(Logins):
     def admit_member(self, client: Client) -> None:
         self.become(client, self._member, logged_in=True)
 
+    def rules_of(self, client: Client) -> bytes:
+        return self._user_of(client).describe_permissions()
+
+    @contextmanager
+    def acting_as(self, client: Client, name: bytes, rules: bytes) -> Iterator[None]:
+        """Gives a client without a connection the earlier `rules_of` a user; b"" allows everything."""
+        user = self.rules.new_user(name) if rules else self._member
+        for rule in merged(rules.split()):
+            with suppress(RuleError):  # it names a command that this node lacks
+                self.rules.apply(user, rule)
+        self._acting[client] = user
+        self.become(client, user, logged_in=True)
+        try:
+            yield
+        finally:
+            del self._acting[client]
+
     def _user_of(self, client: Client) -> User:
+        if client in self._acting:
+            return self._acting[client]
         if client.user == INTERNAL_USER:
             return self._node_user
         return self._member if client.user == MEMBER_USER else self.users[client.user]

@@ -124,8 +124,11 @@ class User:
     def describe(self) -> bytes:
         """The rules that turn a new user into this one, as in ACL LIST and ACL files."""
         hashes = [b"#" + known for known in self.passwords]
+        return b" ".join([*self.flags(), *hashes, self.describe_permissions()])
+
+    def describe_permissions(self) -> bytes:
         others = [b"(%b)" % selector.describe() for selector in self.selectors[1:]]
-        return b" ".join([*self.flags(), *hashes, self.own.describe(), *others])
+        return b" ".join([self.own.describe(), *others])
 
     def line(self) -> bytes:
         """The user as a line of an ACL file."""

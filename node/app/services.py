@@ -109,6 +109,7 @@ if TYPE_CHECKING:
 
     from node.cluster.host import DataHost
     from node.cluster.service import Cluster
+    from node.proxy.commit.service import AtomicCommit
     from node.proxy.script_info import ScriptInfo
     from node.proxy.service import Proxy
     from node.proxy.sessions.base import ServerDeps
@@ -168,6 +169,7 @@ class Services:
         self.settings: SharedSettings | None = None
         self.log = open_log(config, self._role_letter)
         self.migrations: Migrations | None = None
+        self.commit: AtomicCommit | None = None
         self._make_foundation()
         self._make_clients()
         self._make_observers()
@@ -419,9 +421,11 @@ class Services:
         )
 
     def take_aux_data(self, file: RdbLoader) -> None:
-        """Replaces the functions and the indexes with those of a file whose keys have been loaded."""
+        """Replaces the functions, indexes and prepared parts with those of a file whose keys are loaded."""
         self.scripting.take(file.functions)
         self.search.take_records(file.search, self.log)
+        if self.commit is not None:
+            self.commit.table.take_from(file)
         self.eviction.follow_copy()
 
     def _make_cluster_side(self) -> None:
@@ -488,6 +492,8 @@ class Services:
         cluster.router.on_change.append(self.acceptor.note_change)
         replies = ClusterReplies(self.config, cluster, host, self._is_loading)
         self.settings = self._share_settings(cluster)
+        self.commit = self._make_commit(cluster, self.settings)
+        self.migrations.source.forget_marks = self.commit.resolver.forget_marks
         self.cluster_access = ClusterAccess(
             self.config, cluster, self.migrations, replies, self._is_loading, self.settings
         )
@@ -513,6 +519,30 @@ class Services:
         cluster.on_note[SETTINGS_NOTES] = notes.received
         self.cron.every_second.append(settings.every_second)
         return settings
+
+    def _make_commit(self, cluster: Cluster, settings: SharedSettings) -> AtomicCommit:
+        from node.proxy.commit.running import PartRunner
+        from node.proxy.commit.service import AtomicCommit
+
+        runner = PartRunner(
+            self.context,
+            acl=self.acl,
+            scripts=self.scripting.scripts,
+            new_client=self.new_client,
+            dispatcher=lambda: self.dispatcher,
+        )
+        commit = AtomicCommit(
+            self.context,
+            cluster=cluster,
+            replication=self.replication,
+            reservations=self.reservations,
+            propagation=self.propagation,
+            runner=runner,
+            lacking=settings.lacking,
+        )
+        self.snapshots.aux_data.append(commit.table)
+        self.cron.every_second.append(commit.resolver.every_second)
+        return commit
 
     def _make_cluster(self, host: DataHost) -> Cluster:
         from node.cluster.service import Cluster
@@ -709,6 +739,7 @@ class Services:
             faults=self.faults,
             cluster=cluster,
             table=self.table,
+            lacking=self.cluster_access.settings.lacking,
         )
 
     def _make_script_info(self, server: Callable[[], ServerDeps]) -> ScriptInfo:

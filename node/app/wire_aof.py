@@ -70,6 +70,8 @@ def reload_aof(services: Services, expires: bool = False) -> None:
             database.clear()
         services.scripting.take([])
         services.search.take_records([], log)
+        if services.commit is not None:
+            services.commit.table.clear()
         cut = services.config[directives.AOF_LOAD_TRUNCATED]
         replay = new_replay(services, at_once=True, expires=expires)
         load_directory_now(aof.directory, replay, cut_torn_tail=cut)

@@ -125,6 +125,8 @@ def _add_info(services: Services) -> None:
     add_replication(info, services.replication, services.config, services.clock)
     if services.proxy is not None:
         info.add("stats", services.proxy.info())
+        has_transactions = Of(services.proxy, "has_transactions")
+        info.add("cluster", {"cluster_proxy_transactions": If(has_transactions, 1, None)})
     if services.cluster is not None:
         info.add("stats", {"one_shard_requests": Of(services.context.policy, "one_shard_requests")})
     info.add("modules", services.modules.info())
@@ -137,6 +139,9 @@ def _add_info(services: Services) -> None:
     add_threads_info(info, services)
     info.add("cluster", _proxy_info(services.config))
     _add_cluster_info(info, services.cluster, services.migrations)
+    if services.commit is not None:
+        info.add("stats", services.commit.info_stats())
+        info.add("cluster", services.commit.info_undecided())
     add_never(info)
     if services.cluster is not None:
         share = ProxyFigures(services.identity, services.stats, services.table, services.clients)
@@ -175,7 +180,6 @@ def _proxy_info(config: Config) -> Sources:
     return {
         "cluster_proxy_port": If(port, port, None),
         "cluster_proxy_tls_port": If(tls_port, tls_port, None),
-        "cluster_proxy_transactions": If(Item(config.values, directives.CLUSTER_PROXY_TRANSACTIONS), 1, None),
         "cluster_unsharded_databases": If(is_unsharded, config[directives.DATABASES] - 1, None),
         "cluster_one_shard": If(Item(config.values, directives.CLUSTER_ONE_SHARD), 1, None),
     }

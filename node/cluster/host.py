@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache
 
@@ -65,6 +65,7 @@ class DataHost:
         self._aof = aof
         self._saved: SavedPosition | None = None
         self.redirecting_slots: Callable[[], Iterable[int]] = tuple
+        self.undecided_parts: Collection[bytes] = ()  # see node.proxy.commit
         replication.on_data_replaced.append(self.forget_position)
 
     def loaded(self, snapshot: StreamPosition | None) -> None:
@@ -150,6 +151,9 @@ class DataHost:
             return False
         aof.writer.hurry()
         return not aof.is_on or aof.is_safe(aof.writer.fed)
+
+    def has_undecided_parts(self) -> bool:
+        return bool(self.undecided_parts)
 
     def saved_position(self) -> SavedPosition | None:
         return self._saved

@@ -170,7 +170,7 @@ class Router:
         may_import = state.me.is_primary or client.readonly  # ASK may have named a primary that is replaced
         if slot in state.importing and may_import and (asking or command.flags & Flag.ASKING):
             missing = not client.has_admitted_keys and (
-                (len(set(keys)) > 1 and self._count_unexpired(client, command, keys) < len(keys))
+                (len(set(keys)) > 1 and self._count_unexpired(client, command, slot, keys) < len(keys))
                 or self._lacks_linked_key(client, command, slot, keys)
             )
             return TRYAGAIN if missing or _spans(client, command, argv, keys) else None
@@ -187,9 +187,9 @@ class Router:
         is_refused = StateFlag.FEW_REPLICAS in self._server_state and not command.flags & Flag.READONLY
         return self._core.holds_requests and not (client.in_unit or is_refused)
 
-    def _count_unexpired(self, client: Client, command: Command, keys: list[bytes]) -> int:
+    def _count_unexpired(self, client: Client, command: Command, slot: int, keys: list[bytes]) -> int:
         """Counting deletes expired keys, and a transaction needs them as of its reservation."""
-        return self._count_keys(client, command, keys, self._reservations.expiry_time_ms(client.now_ms))
+        return self._count_keys(client, command, keys, self._reservations.expiry_time_ms(client.now_ms, slot))
 
     def _lacks_linked_key(self, client: Client, command: Command, slot: int, keys: list[bytes]) -> bool:
         """Whether a key that the request's keys refer to may be on the other side, or on its way there."""
@@ -251,7 +251,7 @@ class Router:
             return TRYAGAIN
         # With a record, an expired key gets no ASK before it is deleted: a successor would still have it.
         if self._core.record is None:
-            here = self._count_unexpired(client, command, keys)
+            here = self._count_unexpired(client, command, slot, keys)
         else:
             here = self._count_keys(client, command, keys, 0)
         named = list(zip(key_databases(client, command, len(keys)), keys, strict=True))

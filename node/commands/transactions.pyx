@@ -19,7 +19,8 @@ from node.client.held cimport cancel_replacements
 from node.client.modes cimport Cursor, Transaction, free_transaction, new_transaction, queued_command, queued_count, read_queued
 from node.dispatch.call cimport Call, server_handler
 from node.dispatch.dispatcher cimport Dispatcher
-from node.dispatch.reservations cimport refuse_part, reserves_for_writing, reserves_watched_keys
+from node.dispatch.propagation cimport TO_ALL
+from node.dispatch.reservations cimport has_prepared, refuse_part, reserves_for_writing, reserves_watched_keys
 from node.engine.core.blob cimport Blob
 from node.engine.core.numbers cimport parse_integer
 from node.engine.core.spliced cimport Run, spliced_bytes
@@ -73,11 +74,39 @@ cdef int exec_(Call call) except -1 nogil:
     cdef bint is_touched = _ends_touched(call)
     call.client.transaction, call.client.asking = NULL, False  # ours from here on
     try:
+        if transaction.was_reserved and _has_prepared(call):
+            return _run_prepared(<Dispatcher> call.dispatcher, call, transaction)
         if transaction.is_broken:
             return call.reply_error(_BROKEN)
         return call.reply_null_array() if is_touched else _run_as_unit(<Dispatcher> call.dispatcher, call, transaction)
     finally:
         free_transaction(transaction)
+
+
+cdef inline bint _has_prepared(Call call) except -1 nogil:
+    return has_prepared((<Dispatcher> call.dispatcher).checks.reservations, call.client)
+
+
+cdef int _run_prepared(Dispatcher dispatcher, Call call, const Transaction* transaction) except -1 nogil:
+    """The part's effects and the entry that it is done form one unit."""
+    dispatcher.log.depth += 1
+    try:
+        with gil:
+            entry, reply = dispatcher.checks.reservations.parts.begin_run(call.client)
+            if entry is None:
+                dispatcher.effects.hold_reply(call.client)
+                return call.reply_bytes(reply)
+            _log_entry(call, entry)
+        return _run_as_unit(dispatcher, call, transaction)
+    finally:
+        dispatcher.log.end_unit()
+
+
+cdef int _log_entry(Call call, bytes entry) except -1:
+    """Logs an entry of `PreparedParts` in step with the request's own changes."""
+    if (<Dispatcher> call.dispatcher).log.sinks:
+        (<Dispatcher> call.dispatcher).log.append_list(0, TO_ALL, [b"PING", entry])
+    return 0
 
 
 cdef int _run_as_unit(Dispatcher dispatcher, Call call, const Transaction* transaction) except -1 nogil:
@@ -186,6 +215,11 @@ cdef int reserve(Call call) except -1 with gil:
     if call.argc == 3 and call.arg_is(1, b"fence"):
         reservations.fence(call.client, lease_ms)
         return call.reply(b"+OK\r\n", 5)
+    if call.argc == 5 and call.arg_is(1, b"prepare") and call.client.transaction.was_reserved:
+        if (entry := reservations.prepare(call, lease_ms)) is None:
+            return 0
+        _log_entry(call, entry)
+        return call.reply(b"+OK\r\n", 5)
     cdef bint is_kept = call.arg_is(1, b"keep")
     if call.argc == 3 or not (is_kept or reserves_for_writing(call) or call.arg_is(1, b"read")):
         return call.reply_error(b"ERR syntax error")
@@ -202,6 +236,10 @@ cdef int reserve(Call call) except -1 with gil:
 cdef int discard(Call call) except -1 nogil:
     if call.client.transaction == NULL:
         return call.reply_error(b"ERR DISCARD without MULTI")
+    if call.client.transaction.was_reserved and _has_prepared(call):
+        with gil:
+            parts = (<Dispatcher> call.dispatcher).checks.reservations.parts
+            (<Dispatcher> call.dispatcher).call_service(parts.discard, (call.client,))
     call.client.end_transaction()
     return call.reply(b"+OK\r\n", 5)
 

@@ -323,15 +323,22 @@ class Database(Keyspace):
         """Every key, including expired ones. The database must not change during iteration."""
         return (key for slot, _ in self.slots.filled() for batch in self.slot_batches(slot) for key in batch)
 
-    def expire_due_fields(self, now_ms: int, limit: int, spared: Container[tuple[int, bytes]] = ()) -> int:
+    def expire_due_fields(
+        self,
+        now_ms: int,
+        limit: int,
+        spared: Container[tuple[int, bytes]] = (),
+        spared_slots: Container[int] = (),
+    ) -> int:
         """Removes up to `limit` expired fields from each of up to `limit` hashes; returns the hash count.
 
         Hashes that a snapshot must write first stay due, and are not counted. So do those that are `spared`,
-        by database index and key.
+        by database index and key, or by slot.
         """
         visited, skipped = 0, []
         for key in islice(self.field_expiries.due(now_ms), limit):
-            if (self.index, key) not in spared and expire_fields(self, key, now_ms, limit, may_skip=True):
+            is_spared = (self.index, key) in spared or self.key_slot(key) in spared_slots
+            if not is_spared and expire_fields(self, key, now_ms, limit, may_skip=True):
                 visited += 1
             else:
                 skipped.append(key)

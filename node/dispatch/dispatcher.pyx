@@ -604,6 +604,14 @@ cdef class Dispatcher(CallStack):
         finally:
             self.leave_unit(client, was_in_unit)
 
+    def run_reserved(self, Client client not None, list requests not None):
+        """Like `run_within`, for commands and arguments that have passed their checks elsewhere. Returns the replies."""
+        client.in_reserved_unit = True
+        try:
+            return [self.run_within(client, command, argv) for command, argv in requests]
+        finally:
+            client.in_reserved_unit = False
+
     def run_within(self, Client client not None, Command command not None, list argv not None):
         """Runs a command inside a unit, without any check; returns the reply."""
         cdef Call call = <Call> self.enter(client)

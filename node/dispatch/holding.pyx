@@ -14,13 +14,15 @@ from node.base.parallel cimport ensure_node_lock
 from node.client.guard cimport ALL_SLOTS, LATEST, NO_ACCESS, NO_OFFSET, READS, WRITES
 from node.client.modes cimport NO_SLOT, Transaction
 from node.engine.key_links cimport has_cross_slot_links
-from node.registry.command cimport EXEC, READONLY, WATCH, WRITE
+from node.registry.command cimport EXEC, READONLY, RESERVE, WATCH, WRITE
 
 
 cdef bint may_write(Call call) noexcept nogil:
     """Whether the reply to a request may acknowledge a write. A script may write, unless it is run read-only."""
     cdef const Transaction* transaction = call.client.transaction
     if transaction != NULL:
+        if call.command.identity == RESERVE:
+            return call.arg_is(1, b"prepare")
         return call.command.identity == EXEC and (transaction.any_flags & WRITE or transaction.has_script)
     return call.command.flags & WRITE or (call.command.runs_script and not call.command.flags & READONLY)
 

@@ -16,9 +16,12 @@ cdef enum:
 
 cdef struct Grant:  # a reservation; its slots follow it
     Grant* next  # in its bucket
-    int64_t client_id, since_ms, lease_ms
+    int64_t client_id  # negative once it is detached
+    int64_t origin_id  # of its link
+    int64_t since_ms, lease_ms
     int slot_count  # one for each key
     bint writes, is_batch, is_kept, has_moving_keys
+    bint is_prepared
 
 
 cdef struct Envelope:  # what `unwrap` has taken off a `_PART`
@@ -32,7 +35,10 @@ cdef class Reservations:
     cdef ClientTable _clients
     cdef object _timers
     cdef Grant* _granted[BUCKETS]  # by client ID
-    cdef int _granted_count
+    cdef int _granted_count, _detached_count
+    cdef int64_t _last_detached_id
+    cdef public object parts  # the `PreparedParts`; None outside a cluster
+    cdef readonly dict prepared  # by its link's ID: the part that it has prepared, until its EXEC or DISCARD
     cdef int* _batched  # like `ServerState.reserved`, for batches; NULL before the first reservation
     cdef bytearray _batched_memory
     cdef dict _moving_keys  # by client ID: its keys in slots that were not simply served
@@ -56,11 +62,13 @@ cdef class Reservations:
     cdef bint has_batch(self, Client client) noexcept nogil
     cdef bint covers(self, Call call) except -1 nogil
     cdef int conclude(self, Call call) except -1 nogil
+    cdef bytes prepare(self, Call call, int64_t lease_ms)
     cdef int _end(self, int64_t client_id) except -1 nogil
     cdef int _wake(self) except -1
 
 
 cdef bint waits_for_reservation(Client client) noexcept nogil
+cdef bint has_prepared(Reservations reservations, Client client) except -1 nogil
 cdef int refuse_part(Call call) except -1 nogil
 cdef bint is_valid_part(Call call, CommandIndex commands) noexcept nogil
 cdef void unwrap(Call call, Envelope* envelope) noexcept nogil

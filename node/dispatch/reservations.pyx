@@ -9,6 +9,10 @@ only read share their slots with all other reads, unless they watch a key, which
 A reservation ends with EXEC or DISCARD, with its link, or when its lease runs out. The lease is counted in ticks of a timer,
 so a node that has stalled reads a waiting EXEC first. A new reservation never overtakes a request that waits for the same slot.
 
+`_RESERVE PREPARE lease name shards` follows the reservation of a write to several shards (`node.proxy.commit`). Then only its
+outcome ends the reservation. Where it would otherwise end, it is *detached* from its link. That may last as long as another shard
+is down, so it holds up only its own slots, writes without keys, and fences.
+
 `_RESERVE KEEP` is for reads that are answered at once. It outlasts its EXEC, until the coordinator releases it or the lease
 runs out. It also outlasts its link, whose loss the coordinator may notice too late. A planned failover waits for it. While
 writes are paused or held, and in the durable mode, it is an ordinary READ, since only a later EXEC proves that the node
@@ -40,11 +44,13 @@ from node.base.borrowed cimport bytearray_data, set_len
 from node.base.parallel cimport ensure_node_lock, is_parallel
 from node.base.state cimport BUSY, DURABLE, PAUSED, RESERVED_FOR_WRITING, SLOTS_HELD, SLOTS_RESERVED
 from node.client.blocks cimport Block
-from node.client.modes cimport NO_SLOT, new_transaction
+from node.client.modes cimport NO_SLOT, Transaction, new_transaction, queued_command, queued_count, requests_of
 from node.client.pacing cimport is_pacing
 from node.dispatch.checks cimport ADMITTED, BLOCKED, REJECTED, RUN_ON_MAIN, SERVED, TAKEN
+from node.dispatch.propagation cimport UNIT_COPIES
 from node.engine.core.memory cimport give_block, take_block
 from node.engine.core.numbers cimport parse_integer
+from node.engine.core.spliced cimport joined, spliced_bytes
 from node.engine.keyspace.slots cimport SLOTS
 from node.registry.command cimport ADMIN, EXEC, KEYS_IN_SLOT, MAY_REPLICATE, MIGRATE, RESERVE, RESTORE_ASKING, WRITE, Command
 from node.workers.exclusion cimport COMMAND, MODE
@@ -60,6 +66,9 @@ cdef extern from "Python.h" nogil:
 cdef enum:
     TICK_MS = 100
     EXCLUSIVE = WRITE | MAY_REPLICATE | ADMIN
+    PART_COPIES = 3  # of its requests, while it is prepared
+
+cdef const char* _ENDED = b"TRYAGAIN The reservation has ended"
 
 cdef Block _WAITING = Block(blocks.POSTPONED, None, None, None, retry=True, may_time_out=False)
 _WAITING.is_counted = False
@@ -77,6 +86,7 @@ cdef class SlotUse:
     cdef set slots  # None: all
     cdef bint is_exclusive
     cdef bint keeps_order  # it also waits for fences, and for the earlier waiters
+    cdef bint passes_detached  # it needs all slots, but changes no key
     cdef bint brings_key  # it also waits for sealed fences
     cdef bint is_woken
 
@@ -91,7 +101,7 @@ cdef class Reservations:
     def __init__(self, ServerState state not None, ClientTable clients not None, timers):
         self._state, self._clients, self._timers = state, clients, timers
         self._moving_keys, self._waiting, self._fences, self._sealed, self._interrupted = {}, {}, {}, set(), []
-        self.suspended_slots = set()
+        self.suspended_slots, self.prepared = set(), {}
         clients.on_removed.append(self._removed)
 
     def __dealloc__(self):
@@ -130,6 +140,7 @@ cdef class Reservations:
             use = SlotUse.__new__(SlotUse)
             use.slots = None if needs_all else _slots_of(call)
             use.is_exclusive = flags & EXCLUSIVE or needs_all
+            use.passes_detached = not (flags & (WRITE | MAY_REPLICATE) or _is_fence(call))
             use.brings_key = call.command.identity == RESTORE_ASKING and not call.client.moves_slots
         use.keeps_order |= keeps_order
         if _may_begin(self, use):
@@ -159,15 +170,17 @@ cdef class Reservations:
                     self._timers.at(0, waiter.set)  # only the main thread may wake a task
         return 0
 
-    async def wait_until_free(self, slots):
-        """Returns at a moment when none of the slots is reserved."""
+    async def wait_until_free(self, slots, then=None):
+        """Returns at a moment when none of the slots is reserved. It keeps new reservations out while it awaits `then()`."""
         cdef SlotUse use
-        if self._granted_count:
+        if self._granted_count or then is not None:
             use, freed = SlotUse.__new__(SlotUse), trio.Event()
             self._waiting[freed], use.slots, use.is_exclusive, use.keeps_order = use, set(slots), True, True
             try:
                 self._wake()
                 await freed.wait()
+                if then is not None:
+                    await then()
             finally:
                 del self._waiting[freed]
                 self._wake()
@@ -290,23 +303,21 @@ cdef class Reservations:
         return True
 
     cdef int conclude(self, Call call) except -1 nogil:
-        """Takes the place of `Checks.admit` for the request that follows a reservation: EXEC, DISCARD or a renewal."""
+        """Takes the place of `Checks.admit` for the request that follows a reservation: EXEC, DISCARD or `_RESERVE`."""
         cdef const Grant* grant = _find(self, call.client.id)[0]
+        cdef bint is_prepared = has_prepared(self, call.client) if grant == NULL else grant.is_prepared
+        if is_prepared and (grant == NULL or call.command.identity != EXEC or not _is_still_served(grant, call.client.served)):
+            return _conclude_detached(self, call)
         if call.command.identity not in (EXEC, RESERVE):
             self._end(call.client.id)
             return ADMITTED
         cdef bint is_served = grant != NULL and _is_still_served(grant, call.client.served)
         if grant == NULL or not (is_served or set_len(self.suspended_slots)) or call.db.policy.is_replica:
             self._end(call.client.id)
-            call.reply_error(b"TRYAGAIN The reservation has ended")
+            call.reply_error(_ENDED)
             return REJECTED
         if self._state.flags & BUSY or not is_served:  # a slot that has only been opened is served again soon
-            if is_parallel:
-                return _leave_to_main(call)
-            with gil:
-                self._interrupted.append(call.client)
-            self._clients.start_block(call.client, _WAITING)
-            return BLOCKED
+            return _leave_to_main(call) if is_parallel else _interrupt(self, call.client)
         if call.command.identity == EXEC:
             call.client.now_ms = grant.since_ms
             if not grant.is_kept:
@@ -315,7 +326,59 @@ cdef class Reservations:
 
     def release(self, Client client not None):
         """Ends the client's reservation, if it has one."""
-        self._end(client.id)
+        _let_go(self, client.id)
+
+    # Prepared parts
+
+    cdef bytes prepare(self, Call call, int64_t lease_ms):
+        """Serves `_RESERVE PREPARE`, for which `conclude` has found the reservation. Returns the entry to log.
+
+        A refusal is None and the call's error, or CommandError.
+        """
+        cdef Grant* grant = _find(self, call.client.id)[0]
+        cdef const Transaction* transaction = call.client.transaction
+        if not call.has_memory((PART_COPIES + UNIT_COPIES) * spliced_bytes(&transaction.encoded)):
+            return None
+        entry = self.parts.prepare(
+            call.client, call.argv[3][:call.sizes[3]], call.argv[4][:call.sizes[4]], grant.since_ms, _slot_set(grant),
+            joined(&transaction.encoded), requests_of(transaction) if _may_call_others(transaction) else [],
+        )
+        grant.is_prepared, grant.lease_ms = True, lease_ms
+        return entry
+
+    def hold(self, slots, int64_t since_ms):
+        """Reserves slots for a prepared part that has no link. Returns the number for `free`."""
+        cdef int number, slot
+        self._last_detached_id -= 1
+        cdef Grant* grant = _new_grant(self, self._last_detached_id, 0, since_ms, 0, len(slots))
+        grant.writes = grant.is_prepared = True
+        self._detached_count += 1
+        for number, slot in enumerate(slots):
+            _slots(grant)[number] = Reserved(slot, SERVED)
+            poke_int(&self._state.reserved[slot], RESERVED_FOR_WRITING)
+        return self._last_detached_id
+
+    def free(self, int64_t number):
+        """Ends the reservation of a prepared part, by the number from `hold` or its link's ID."""
+        self._end(number)
+
+    def end_unprepared(self, origin_ids=None):
+        """Ends the reservations that could still be prepared: all, or those for these clients of proxy ports."""
+        cdef Grant* grant = NULL
+        cdef list ended = []
+        while (grant := _next(self, grant)) != NULL:
+            if grant.writes and not (grant.is_batch or grant.is_prepared) and (origin_ids is None or grant.origin_id in origin_ids):
+                ended.append(grant.client_id)
+        for client_id in ended:
+            self._end(client_id)
+
+    def detached_slots(self):
+        cdef Grant* grant = NULL
+        cdef set slots = set()
+        while self._detached_count and (grant := _next(self, grant)) != NULL:
+            if grant.client_id < 0:
+                slots |= _slot_set(grant)
+        return slots
 
     cdef int _end(self, int64_t client_id) except -1 nogil:
         cdef Grant** found = _find(self, client_id)
@@ -324,6 +387,7 @@ cdef class Reservations:
             return 0
         found[0] = grant.next
         self._granted_count -= 1
+        self._detached_count -= client_id < 0
         cdef int* marks = self._batched if grant.is_batch else self._state.reserved
         for each in _slots(grant)[:grant.slot_count]:
             poke_int(&marks[each.slot], max(marks[each.slot] - 1, 0))
@@ -341,7 +405,9 @@ cdef class Reservations:
             self._wake()
         cdef const Grant* grant = _find(self, client.id)[0]
         if grant != NULL and not grant.is_kept:
-            self._end(client.id)
+            _let_go(self, client.id)
+        if client.id in self.prepared:
+            self.prepared.pop(client.id).link = None
 
     def _tick(self):
         cdef Grant* grant = _next(self, NULL)
@@ -351,8 +417,8 @@ cdef class Reservations:
         while grant != NULL:
             following = _next(self, grant)
             grant.lease_ms -= TICK_MS
-            if grant.lease_ms < 0:
-                self._end(grant.client_id)
+            if grant.lease_ms < 0 < grant.client_id:
+                _let_go(self, grant.client_id)
             grant = following
         for client in list(self._fences):
             self._fences[client] -= TICK_MS
@@ -382,14 +448,15 @@ cdef class Reservations:
         return _has_any(self, False)
 
     def delays_failover(self):
-        """Whether a transaction relies on this node staying the primary, without asking it again."""
-        return _has_any(self, True)
+        """Whether a transaction relies on this node staying the primary, without asking it again, or awaits its replies."""
+        return bool(self.prepared) or _has_any(self, True)
 
-    def expiry_time_ms(self, int64_t now_ms):
-        """The time up to which keys may expire: a transaction runs as of its reservation."""
+    def expiry_time_ms(self, int64_t now_ms, int slot=NO_SLOT):
+        """The time up to which keys may expire: a transaction runs as of its reservation. A detached one counts only for `slot`."""
         cdef Grant* grant = NULL
         while (grant := _next(self, grant)) != NULL:
-            now_ms = min(now_ms, grant.since_ms)
+            if grant.client_id > 0 or slot in _slot_set(grant):
+                now_ms = min(now_ms, grant.since_ms)
         return now_ms
 
 
@@ -436,6 +503,10 @@ cdef inline Reserved* _slots(const Grant* grant) noexcept nogil:
     return <Reserved*> (grant + 1)
 
 
+cdef set _slot_set(const Grant* grant):
+    return {each.slot for each in _slots(grant)[:grant.slot_count]}
+
+
 cdef inline Grant** _find(Reservations reservations, int64_t client_id) noexcept nogil:
     """The pointer to the client's grant, or else the NULL at the end of its bucket."""
     cdef Grant** found = &reservations._granted[<size_t> client_id % BUCKETS]
@@ -453,21 +524,77 @@ cdef Grant* _next(Reservations reservations, const Grant* grant) noexcept nogil:
     return found
 
 
-cdef bint _has_any(Reservations reservations, bint counts_kept) noexcept:
-    """Whether a grant writes; with `counts_kept`, or is one for reads that will not be checked again."""
+cdef bint _has_any(Reservations reservations, bint for_failover) noexcept:
+    """Whether a grant writes. With `for_failover`, so do reads that will not be checked again, but not what a successor inherits."""
     cdef Grant* grant = NULL
     while (grant := _next(reservations, grant)) != NULL:
-        if grant.writes or (counts_kept and (grant.is_kept or grant.is_batch)):
+        if grant.client_id > 0 and (grant.writes or grant.is_kept or grant.is_batch) if for_failover else grant.writes:
             return True
     return False
 
 
-cdef Grant* _add_grant(Reservations reservations, Call call, int64_t lease_ms, int slot_count) except NULL nogil:
+cdef int _let_go(Reservations reservations, int64_t client_id) except -1:
+    """Ends a client's reservation, or detaches it if it is prepared."""
+    cdef Grant** found = _find(reservations, client_id)
+    cdef Grant* grant = found[0]
+    if grant == NULL or not grant.is_prepared:
+        return reservations._end(client_id)
+    reservations._last_detached_id -= 1
+    reservations._detached_count += 1
+    found[0], grant.next, grant.client_id = grant.next, NULL, reservations._last_detached_id
+    _find(reservations, grant.client_id)[0] = grant
+    if grant.has_moving_keys:
+        reservations._moving_keys[grant.client_id] = reservations._moving_keys.pop(client_id)
+    reservations.parts.detached(client_id, grant.client_id)
+    return reservations._wake()
+
+
+cdef bint has_prepared(Reservations reservations, Client client) except -1 nogil:
+    if not dict_len(reservations.prepared):
+        return False
+    with gil:
+        return client.id in reservations.prepared
+
+
+cdef bint _may_call_others(const Transaction* transaction) noexcept:
+    """Whether a request may use commands or keys that it does not name, as a script or SORT does."""
+    cdef size_t index
+    for index in range(queued_count(transaction)):
+        if not (<Command> queued_command(transaction, index)).runs_in_parallel:
+            return True
+    return transaction.has_script
+
+
+cdef int _conclude_detached(Reservations reservations, Call call) except -1 with gil:
+    """For all but the prompt EXEC of a prepared part."""
+    if is_parallel:
+        return _leave_to_main(call)
+    _let_go(reservations, call.client.id)
+    if call.command.identity == RESERVE:
+        call.reply_syntax_error()
+        return REJECTED
+    return _interrupt(reservations, call.client) if reservations._state.flags & BUSY else ADMITTED
+
+
+cdef int _interrupt(Reservations reservations, Client client) except -1 with gil:
+    _note_use(reservations)
+    reservations._interrupted.append(client)
+    reservations._clients.start_block(client, _WAITING)
+    return BLOCKED
+
+
+cdef inline Grant* _add_grant(Reservations reservations, Call call, int64_t lease_ms, int slot_count) except NULL nogil:
+    return _new_grant(reservations, call.client.id, call.client.origin_id, call.now_ms, lease_ms, slot_count)
+
+
+cdef Grant* _new_grant(
+    Reservations reservations, int64_t client_id, int64_t origin_id, int64_t now_ms, int64_t lease_ms, int slot_count
+) except NULL nogil:
     """The client must have none. The caller takes the slots."""
     _note_use(reservations)
     cdef Grant* grant = <Grant*> take_block(_grant_bytes(slot_count))
-    grant[0] = Grant(NULL, call.client.id, call.now_ms, lease_ms, slot_count, False, False, False, False)
-    _find(reservations, call.client.id)[0] = grant
+    grant[0] = Grant(NULL, client_id, origin_id, now_ms, lease_ms, slot_count, False, False, False, False, False)
+    _find(reservations, client_id)[0] = grant
     reservations._granted_count += 1
     return grant
 
@@ -564,7 +691,8 @@ cdef bint _meets_reservation(Reservations reservations, Call call, bint writes) 
 
 cdef bint _may_begin(Reservations reservations, SlotUse use) except -1:
     cdef SlotUse earlier
-    if reservations._granted_count if use.slots is None else use.keeps_order and reservations._fences:
+    cdef int granted_count = reservations._granted_count - (reservations._detached_count if use.passes_detached else 0)
+    if granted_count if use.slots is None else use.keeps_order and reservations._fences:
         return False
     if use.brings_key and reservations._sealed:
         return False
@@ -588,6 +716,10 @@ cdef inline int _main_slot(Call call) noexcept nogil:
     if call.command.identity == KEYS_IN_SLOT and parse_integer(call.argv[2], call.sizes[2], &slot) and 0 <= slot < SLOTS:
         return NO_SLOT if bytearray_data(call.client.served)[slot] == SERVED else <int> slot
     return call.client.transaction.slot if call.command.identity == EXEC and call.client.transaction != NULL else call.slot
+
+
+cdef inline bint _is_fence(Call call) noexcept nogil:
+    return call.command.identity == RESERVE or (call.argc == 3 and call.arg_is(1, b"fence"))  # as in REPLCONF FENCE
 
 
 cdef bint _needs_all(Call call, int flags) except -1 nogil:

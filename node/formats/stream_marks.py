@@ -6,6 +6,9 @@ FLUSHED_SLOT = b"shoal-flushslot "
 TEMPLATE = b"shoal-template "
 """With the names that later hashes share: see `node.key_migration.hints`."""
 
+COMMIT = b"shoal-commit "
+"""With a step of a transaction across shards: see `node.proxy.commit.entries`."""
+
 USAGE = b"shoal-usage "
 """With the memory that the data took. Only earlier releases write it, in an AOF as an annotation."""
 

@@ -191,9 +191,11 @@ class Cron:
 
     def _expire_until(self, end_s: float) -> bool:
         now_ms = self._clock.update()
-        due_ms = self._reservations.expiry_time_ms(now_ms)
+        due_ms, spared_slots = self._reservations.expiry_time_ms(now_ms), self._reservations.detached_slots()
+        if spared_slots:  # their keys may stay due for long
+            self._gather_until_ms = now_ms + EXPIRE_GATHER_MS
         for database in self._databases:
-            while database.count and _expire_some(database, due_ms, self.in_flight):
+            while database.count and _expire_some(database, due_ms, self.in_flight, spared_slots):
                 self._gather_until_ms = now_ms + EXPIRE_GATHER_MS
                 self._apply_expired()
                 if time.monotonic() > end_s:
@@ -202,9 +204,13 @@ class Cron:
         return False
 
 
-def _expire_some(database: Database, now_ms: int, in_flight: Container[tuple[int, bytes]]) -> bool:
+def _expire_some(
+    database: Database, now_ms: int, in_flight: Container[tuple[int, bytes]], spared_slots: set[int]
+) -> bool:
     """Removes a batch; False when nothing was due."""
-    found = bool(database.expiries and database.expire_due(now_ms, EXPIRE_KEYS_BATCH))
-    if database.field_expiries.at and database.expire_due_fields(now_ms, EXPIRE_BATCH, in_flight):
+    found = bool(database.expiries and database.expire_due(now_ms, EXPIRE_KEYS_BATCH, spared_slots))
+    if database.field_expiries.at and database.expire_due_fields(
+        now_ms, EXPIRE_BATCH, in_flight, spared_slots
+    ):
         found = True
     return found

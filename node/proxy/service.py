@@ -6,9 +6,11 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from gossip.member import Member
 from node.base.faults import Faults
 from node.client.client import Client
 from node.cluster.service import Cluster
+from node.config.table import CLUSTER_PROXY_TRANSACTIONS
 from node.context import NodeContext
 from node.observe.info import Of, Size, Sources
 from node.proxy.commands import load_handlers
@@ -42,7 +44,9 @@ class Proxy:
         faults: Faults,
         cluster: Cluster,
         table: CommandTable,
+        lacking: Callable[[], list[Member]],
     ) -> None:
+        self._config, self._lacking = context.config, lacking
         self.topology = Topology(cluster.core, faults)
         self._links = LinkManager(
             context,
@@ -76,6 +80,8 @@ class Proxy:
         for callbacks in (faults.on_cut, faults.on_healed):
             callbacks.append(lambda _peers: self.topology.note_change())
         context.clients.on_proxied_removed.extend((self._links.removed, self._sessions.removed))
+        context.config.on_change(CLUSTER_PROXY_TRANSACTIONS, lambda _is_on: self._follow_members())
+        self._follow_members()
         load_handlers()
 
     @property
@@ -167,7 +173,21 @@ class Proxy:
             self._nursery = self._accept = None
             self._port.release()
 
+    @property
+    def has_transactions(self) -> bool:
+        """Whether transactions may span slots."""
+        return self._links.requests.may_span_slots
+
+    def _follow_members(self) -> None:
+        """Any member may come to lead a shard, so all must know the atomic commit."""
+        requests, lacking = self._links.requests, self._lacking()
+        # Remove in 0.16: programs that 0.14 has allowed transactions go on working during the upgrade.
+        is_allowed = self._config[CLUSTER_PROXY_TRANSACTIONS] and all(each.run != 0 for each in lacking)
+        requests.may_prepare = not lacking
+        requests.may_span_slots = requests.can_reserve and (not lacking or is_allowed)
+
     def _tend(self) -> None:
+        self._follow_members()
         self._deps.lineages.refresh()  # a restart changes no route
         while self._spare_pools:
             self._spare_pools.popitem()[1].close()

@@ -579,7 +579,7 @@ _ENTRIES message
 _MEMBER [proofs]
 _TRUNK
 _PART milliseconds:i command argument...
-_RESERVE mode=<READ | WRITE | KEEP | SLOTS | FENCE | ARRIVALS | DRAIN | SEAL | UNFENCE> ms:i [key...]
+_RESERVE how=<READ | WRITE | KEEP | PREPARE | SLOTS | FENCE | ARRIVALS | DRAIN | SEAL | UNFENCE> ms:i [key...]
 XACK key:k group id...
 XACKDEL key:k group [condition=<KEEPREF | DELREF | ACKED>] IDS ids=(numids:i id...)
 XADD key:k [NOMKSTREAM] [condition=<KEEPREF | DELREF | ACKED>] [idmp=<IDMPAUTO pid | IDMP idmp=(pid iid)>]

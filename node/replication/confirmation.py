@@ -133,6 +133,18 @@ class WriteConfirmation(ReplyQueue):
             self.release_due()
         return self.confirmed_offset >= offset
 
+    def is_lasting(self, offset: int, fed: int, *, wants_floor: bool) -> bool:
+        """Whether a reply may show the changes up to `offset` in the stream, and `fed` in the file.
+
+        With `wants_floor`, it counts as a read that waits until then.
+        """
+        is_confirmed = self.is_confirmed(offset)
+        if is_confirmed or (self.guard.has_record and self.floor_offset >= offset):
+            return not self._aof.holds_replies or self.file.kept_fed >= fed
+        if wants_floor and self.guard.has_record and self.is_short:
+            self._refused_read_ms = self._clock.steady_ms
+        return False
+
     def confirming(self, offset: int = 0) -> int:
         """The number of usable replicas: those that count, and have `offset` and the last missed one."""
         offset = max(offset, self._missed_offset)

@@ -92,6 +92,7 @@ class MigrationSource:
         self.peers = peers
         self.snapshotter = snapshotter
         self.stats = context.stats
+        self.forget_marks: Callable[[], Awaitable[None]] | None = None  # see node.proxy.commit
         self.prevent_pause = False  # DEBUG: exports wait before they hold writers back
 
     @property
@@ -300,10 +301,20 @@ class MigrationSource:
         if not await self._recorded.settle(slots):
             raise MigrationFailed(UNSETTLED)
         await self._inform_replicas()
-        await self._reservations.wait_until_free(slots)
+        await self._wait_for_transactions(slots)
         while self._cluster.core.pausing_for_failover:
             await trio.sleep(_POLL_S)
-            await self._reservations.wait_until_free(slots)
+            await self._wait_for_transactions(slots)
+
+    async def _wait_for_transactions(self, slots: SlotSet) -> None:
+        """A shard without slots may vanish, so no other may need to ask it what it has run."""
+        staying = self._cluster.core.state.me.slots - SlotSet.joined(
+            each.job.slots for each in self._exports.values()
+        )
+        with trio.move_on_after(self.timeout_s()) as waiting:
+            await self._reservations.wait_until_free(slots, None if staying else self.forget_marks)
+        if waiting.cancelled_caught:
+            raise MigrationFailed("A transaction across shards is undecided")
 
     async def _inform_replicas(self) -> None:
         """In the durable mode, waits until replicas know which slots are leaving. Raises MigrationFailed.

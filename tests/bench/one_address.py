@@ -101,7 +101,6 @@ def start_cluster(stack: contextlib.ExitStack, cpu: str | None) -> Side:
         "cluster-node-timeout": 15_000,
         "cluster-proxy-port": (port := free_port()),
         "cluster-proxy-reuse-port": "yes",
-        "cluster-proxy-transactions": "yes",
         "cluster-databases": 16,
         "cluster-unsharded-databases": "yes",
     }

@@ -18,7 +18,6 @@ from peer import SHOAL
 from workers import CLIENTS, VALUE, Load, Sender, all_keys, any_key, drive, started
 
 from programs import find
-from shoal import testing
 
 LOADS = {
     **{f"get-{n}": Load(n, lambda client: ("GET", any_key(client)), all_keys) for n in (1, 16, 100)},
@@ -26,11 +25,6 @@ LOADS = {
     "set-10kB": Load(1, lambda client: ("SET", f"long:{client}", "v" * 10_000)),
     "mget-10": Load(1, lambda client: ("MGET", *[any_key(client) for _ in range(10)]), all_keys),
     "mget-100": Load(1, lambda client: ("MGET", *[any_key(client) for _ in range(100)]), all_keys),
-}
-ACROSS_SHARDS = {
-    "ten SETs": LOADS["set-1"]._replace(depth=10),
-    "MGET of 10": LOADS["mget-10"],
-    "MGET of 100": LOADS["mget-100"],
 }
 PAIRS = (("own slot", "ordinary port"), ("forwarded", "twemproxy"))
 
@@ -92,36 +86,6 @@ def compare(name: str, setups: dict[str, Measured], rounds: int, seconds: float)
     print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
 
-def compare_transactions(rounds: int, seconds: float) -> None:
-    """Here the CPU is that of all six nodes, and the clients' node owns a third of the keys."""
-    ports = [free_port() for _ in range(6)]
-    with testing.Cluster(node_config=[{"cluster-proxy-port": port} for port in ports]) as cluster:
-        nodes = [at_port(node.pid, port) for node, port in zip(cluster.nodes, ports, strict=True)]
-
-        def cluster_us(senders: list[Sender], setting: str) -> float:
-            cluster.nodes[0].call("CONFIG", "SET", "cluster-proxy-transactions", setting)
-            before_s = sum(node.cpu_s() for node in nodes)
-            batches = drive(senders, seconds)
-            return (sum(node.cpu_s() for node in nodes) - before_s) / batches * 1e6
-
-        print(
-            "\n| µs of the cluster's CPU | clients | isolated | not isolated | ratio |\n|---|---|---|---|---|"
-        )
-        for name, load in ACROSS_SHARDS.items():
-            isolated, plain = (
-                [Sender(nodes[0], load, number) for number in range(CLIENTS)] for _ in range(2)
-            )
-            for sender in isolated if load.depth > 1 else ():
-                sender.use_transactions(load.depth)
-            for n in (1, CLIENTS):
-                costs = [
-                    (cluster_us(isolated[:n], "yes"), cluster_us(plain[:n], "no")) for _ in range(rounds)
-                ]
-                print(f"| {name} | {n} | {medians(costs)} |", flush=True)
-            for sender in isolated + plain:
-                sender.socket.close()
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description="The CPU of requests on a proxy port")
     parser.add_argument("--loads", default=",".join(LOADS))
@@ -136,7 +100,6 @@ def main() -> None:
         print("|---|---|---|---|---|---|---|")
         for name in args.loads.split(","):
             compare(name, setups, args.rounds, args.seconds)
-    compare_transactions(args.rounds, args.seconds)
 
 
 if __name__ == "__main__":

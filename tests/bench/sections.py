@@ -109,8 +109,6 @@ def shown(section: str, tables: list[Table]) -> Iterator[tuple[str, Table | str]
             yield from requests(first, last)
         case "proxy":
             yield section, first
-            eight = [cells for cells in last if cells[1] != "1"]
-            yield "isolation", columns(eight, {0: "eight clients send", 4: "CPU, ratio to no isolation"})
         case "memory":
             yield section, [head, *([MEMORY[name], *sizes] for name, *sizes in body)]
         case "compression":

@@ -142,10 +142,6 @@ class Sender:
             raise ValueError(reply)
         return len(reply)
 
-    def use_transactions(self, depth: int) -> None:
-        self._pipelines = [encoded(("MULTI",)) + each + encoded(("EXEC",)) for each in self._pipelines]
-        self._reply_bytes += len(b"+OK\r\n%b*%d\r\n" % (b"+QUEUED\r\n" * depth, depth))
-
     def send(self) -> None:
         self.socket.sendall(self._pipelines[self._sent % len(self._pipelines)])
         self._sent, self.missing_bytes = self._sent + 1, self._reply_bytes

@@ -188,7 +188,9 @@ def test_the_documentation_that_redis_cli_asks_for(client: Redis) -> None:
 
 @pytest.mark.parametrize("isolated", ["no", "yes"])
 def test_many_keys_that_a_proxy_port_splits(isolated: str) -> None:
-    config = {"maxmemory-policy": "allkeys-random", "cluster-proxy-transactions": isolated}
+    config = {"maxmemory-policy": "allkeys-random"}
+    if isolated == "no":
+        config["rename-command"] = '_MULTI ""'
     with (
         Cluster(shards=2, replicas=0, proxy=True, config=config) as cluster,
         Redis(port=cluster.proxy_port, socket_timeout=60) as proxy,

@@ -223,11 +223,9 @@ def test_a_proxy_port_refuses_replies_of_other_nodes_that_do_not_fit(free_port):
         with client.socket, admin.socket:
             assert client.call(b"MSET", b"a", value, b"b", value) == b"+OK\r\n"
             leave_room(node.pid, 80 * MB)
-            for isolates in (b"no", b"yes"):
-                assert admin.call(b"CONFIG", b"SET", b"cluster-proxy-transactions", isolates) == b"+OK\r\n"
-                for keys in ([b"a", b"b"], [b"a", b"a"]):
-                    assert client.call(b"MGET", *keys * 60) == refused
-                    assert client.call(b"MGET", *keys).count(value) == 2
+            for keys in ([b"a", b"b"], [b"a", b"a"]):
+                assert client.call(b"MGET", *keys * 60) == refused
+                assert client.call(b"MGET", *keys).count(value) == 2
             whole = b"*2\r\n:1\r\n*120\r\n" + b"$%d\r\n%b\r\n" % (MB, value) * 120  # one owner's is streamed
             for counter, reply in ((b"{a}n", whole), (b"{b}n", refused)):
                 client.send([[b"MULTI"], [b"INCR", counter], [b"MGET", *[b"a"] * 120], [b"EXEC"]])

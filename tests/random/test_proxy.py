@@ -20,7 +20,6 @@ from wire import Wire
 STEPS_PER_SEED = 1500
 COMMANDS_PER_SEED = 1800
 IN_CLUSTER = {"cluster-databases": 2, "cluster-unsharded-databases": "yes", "cluster-node-timeout": 15_000}
-IN_CLUSTER["cluster-proxy-transactions"] = "yes"
 # What leaves the database, or has another error on a proxy port
 DIFFERENT = {b"SELECT", b"SWAPDB", b"MOVE", b"COPY", b"FLUSHALL", b"CONFIG", b"RESTORE-ASKING"}
 NOT_COMPARED = DIFFERENT | {b"EVAL", b"EVAL_RO", b"SORT", b"SORT_RO"}

@@ -102,6 +102,7 @@ THREAD_RUN = [
     "tests/integration/proxy/test_messages.py",
     "tests/integration/proxy/test_links.py",
     "tests/integration/proxy/test_publishing.py",
+    "tests/integration/proxy/test_atomic_commit.py::test_a_cache_decides_without_the_clients_node[3]",
     "tests/integration/proxy/test_transactions.py::test_no_client_sees_half_with_worker_threads",
     "tests/integration/proxy/test_reserving.py::test_transfers_between_hot_keys_keep_their_total_and_all_finish[3]",
 ]

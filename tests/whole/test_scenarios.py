@@ -87,7 +87,10 @@ SCENARIOS = {
     ),
     "shards with records write on through a kill, also during a join or a reshard": Scenario(
         Setup(shards=2, durable=True, voters=True, minimum_copies=1, full_coverage=False),
-        [Client("registers"), Client("bank", proxy=True), Client("cache", proxy=True, unsharded=True)],
+        [
+            *(Client("registers"), Client("bank", proxy=True), Client("spread-bank")),
+            Client("cache", proxy=True, unsharded=True),
+        ],
         [
             [Event("kill-during-reshard", for_s=1, seed=1)],
             [Event("kill-during-join", shard=1, for_s=1)],

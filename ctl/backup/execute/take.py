@@ -58,6 +58,7 @@ from ctl.core.execute.read.settings import current_settings
 from ctl.core.plan.clocks import offset_from_ctl_ms
 from ctl.core.plan.engines import replica_version
 from ctl.core.plan.evictions import EVICTED, Evictions
+from ctl.core.plan.proxy import has_transactions
 from ctl.core.plan.steps import Event, Note
 from ctl.errors import CtlError
 from ctl.roles.execute.successors import CompareReplica, SuccessorCheck, needs_comparison
@@ -71,7 +72,6 @@ from node.resp.client import ReplyError
 
 SHOW_EVERY_S = 0.1
 CUT_ATTEMPTS = 5
-TRANSACTIONS = "cluster-proxy-transactions"
 Read = TypeVar("Read")
 NOTHING_KEPT = "Nothing was kept. Try again when the node answers, or with --from-replicas."
 
@@ -278,7 +278,7 @@ async def _cut(
     Each attempt allows more time. If all fail, an inexact backup is better than none: the result has a note,
     and True.
     """
-    if not await _has_transactions(fleet, snapshot):
+    if not _has_transactions(snapshot):
         return await _open_all(fleet, sources, timeout_s, stack), [], False
     primaries = data_primaries(snapshot)
     for attempt in range(1, CUT_ATTEMPTS + 1):
@@ -301,15 +301,11 @@ async def _cut(
     return takers, notes, is_inexact
 
 
-async def _has_transactions(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
-    """Whether transactions across shards may be running."""
+def _has_transactions(snapshot: ClusterSnapshot) -> bool:
+    """Whether transactions across shards may be running. A user may be unable to read INFO."""
     if sum(map(is_shoal, data_primaries(snapshot).values())) < 2:
         return False
-    try:
-        found = await current_settings(fleet, snapshot, [TRANSACTIONS])
-    except CtlError:
-        return True  # this user may not read the setting
-    return any(each.get(TRANSACTIONS) == "yes" for each in found.values())
+    return has_transactions(snapshot) or not all(view.info for view in snapshot.views)
 
 
 async def _require_current(fleet: Fleet, sources: tuple[ShardSource, ...], timeout_s: float) -> None:

@@ -3,20 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from ctl.slots.plan.one_shard import ONE_SHARD
-from ctl.snapshot import Address, ClusterSnapshot
+from ctl.snapshot import Address, ClusterSnapshot, Member
 
 PORT = "cluster-proxy-port"
 TLS_PORT = "cluster-proxy-tls-port"
-TRANSACTIONS = "cluster-proxy-transactions"
 DATABASES = 16
+MAY_SPLIT = "This can split a transaction across shards: the other shards keep their parts of it."
 
 
-def proxy_directives(port: int, *, tls: bool, durable: bool, one_shard: bool = False) -> Mapping[str, str]:
+class UndecidedPart(NamedTuple):
+    """A primary's part of a transaction. `awaited` has the IDs of the primaries that have not answered."""
+
+    name: str
+    age_ms: int
+    slots: list[int]
+    awaited: list[str]
+
+
+def proxy_directives(port: int, *, tls: bool, one_shard: bool = False) -> Mapping[str, str]:
     """The directives for nodes on one machine, which share `port`.
 
-    A transaction across shards can run in part, which the user of a durable cluster would not expect.
     With `one_shard` every database takes any keys, so all keep their real slots, as Redis and Valkey need.
     """
     return {
@@ -24,7 +33,6 @@ def proxy_directives(port: int, *, tls: bool, durable: bool, one_shard: bool = F
         "cluster-proxy-reuse-port": "yes",
         "cluster-databases": str(DATABASES),
         ONE_SHARD if one_shard else "cluster-unsharded-databases": "yes",
-        **({} if durable else {TRANSACTIONS: "yes"}),
     }
 
 
@@ -41,6 +49,22 @@ def proxy_addresses(snapshot: ClusterSnapshot) -> dict[Address, str]:
 def has_transactions(snapshot: ClusterSnapshot) -> bool:
     """Whether transactions on the proxy port may span shards."""
     return any("cluster_proxy_transactions" in view.info for view in snapshot.views)
+
+
+def undecided_parts(member: Member) -> list[UndecidedPart]:
+    """The oldest ones, with their first slots."""
+    parts: list[UndecidedPart] = []
+    while member.view and (text := member.view.info.get(f"undecided_transaction{len(parts)}")):
+        fields = dict(each.split("=") for each in text.split(","))
+        slots = [int(slot) for slot in fields["slots"].split(";")]
+        awaited = fields["awaits"].split(";")
+        parts.append(UndecidedPart(fields["name"], int(fields["age_ms"]), slots, awaited))
+    return parts
+
+
+def may_split_transactions(snapshot: ClusterSnapshot) -> bool:
+    """Whether a shard that loses data may lose a part of a transaction."""
+    return has_transactions(snapshot) and len(snapshot.slot_owners) > 1
 
 
 def proxy_urls(snapshot: ClusterSnapshot) -> list[str]:

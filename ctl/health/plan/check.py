@@ -67,6 +67,7 @@ CHECKS: tuple[Check, ...] = (
     slots.epochs,
     slots.open_slots,
     slots.undecided_handovers,
+    slots.undecided_transactions,
     slots.foreign_keys,
     slots.migrations,
     replication.replication_links,

@@ -351,7 +351,7 @@ def _local_spec(
     if proxy_port is not None:
         _require_shoal("--one-shard" if one_shard else "--proxy-port", server)
         tls = credentials.tls is not None
-        defaults = proxy_directives(proxy_port, tls=tls, durable=durable, one_shard=one_shard)
+        defaults = proxy_directives(proxy_port, tls=tls, one_shard=one_shard)
         parsed = _with_defaults(defaults, parsed)
     if dict(parsed).get(ONE_SHARD) == "yes" and nodes // (replicas + 1) > 1:
         raise UsageError(f"nodes with {ONE_SHARD} cannot form several shards", "Give --one-shard.")

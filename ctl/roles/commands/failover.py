@@ -25,6 +25,7 @@ from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.full_disks import require_surviving_copies
 from ctl.core.execute.read.gather import require_own_addresses
 from ctl.core.plan.clocks import takeover_risk
+from ctl.core.plan.proxy import MAY_SPLIT, may_split_transactions
 from ctl.core.plan.steps import OnEvent, StageStarted, Waiting
 from ctl.core.render import json_output
 from ctl.core.render.console import say, stderr
@@ -114,6 +115,8 @@ def command(
         is_outdated = planned.replica.link_state != "up" and newer_elsewhere(snapshot, planned.replica)
         if not as_json and (is_durable or is_outdated):
             warn(stderr(), f"{planned.replica.name}: {possible_loss(snapshot, planned.replica)}")
+        if not as_json and may_split_transactions(snapshot):
+            warn(stderr(), MAY_SPLIT)
         if has_skipped(planned.replica):
             warn(stderr(), f"{lacking(snapshot, planned.replica.node_id)}. Those writes are lost.")
         if skewed := takeover_risk(snapshot, [planned.replica], planned.primary):

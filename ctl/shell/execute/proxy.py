@@ -7,7 +7,7 @@ import math
 import trio
 
 from ctl.core.execute.connect.identity import IdentityError
-from ctl.core.plan.proxy import PORT, TLS_PORT, TRANSACTIONS, has_transactions, proxy_addresses
+from ctl.core.plan.proxy import PORT, TLS_PORT, has_transactions, proxy_addresses
 from ctl.shell.execute.connections import Connection, NoAnswerError, Pool, Value, not_run
 from ctl.shell.execute.topology import Topology
 from ctl.snapshot import Address, ClusterSnapshot
@@ -91,12 +91,10 @@ class ProxyPort:
         snapshot, scheme = ClusterSnapshot((view,), {}), "rediss" if is_secure else "redis"
         ports = [address.port for address, its in proxy_addresses(snapshot).items() if its == scheme]
         if not ports:
-            directives = f"{TLS_PORT if is_secure else PORT} and {TRANSACTIONS} yes"
-            raise NoProxyError(f"the cluster has none: start Shoal's nodes with {directives}")
-        if not has_transactions(snapshot):
             raise NoProxyError(
-                f"its transactions are off: `ctl cluster set-config {TRANSACTIONS} yes` allows them, "
-                "though one can run in part if a node fails"
+                f"the cluster has none: start Shoal's nodes with {TLS_PORT if is_secure else PORT}"
             )
+        if not has_transactions(snapshot):
+            raise NoProxyError("its transactions are off until all nodes run Shoal 0.15 or later")
         host = next(node.host for node, line in self._topology.nodes.items() if line is view.myself)
         return Address(host, ports[0])

@@ -112,6 +112,9 @@ class DataHost(SimHost):
     def acknowledged(self) -> Mapping[str, int]:
         return dict(self.acks)
 
+    def has_undecided_parts(self) -> bool:
+        return False
+
     def has_held_reads(self) -> bool:
         return self.agenda.now_ms < self.read_held_until_ms
 

@@ -54,10 +54,10 @@ CLUSTER_PROXY_TIMEOUT = integer(
     20000,
     "Milliseconds that a request on a proxy port waits for its slot to be served again.",
 )
-CLUSTER_PROXY_TRANSACTIONS = yes_no(
+CLUSTER_PROXY_TRANSACTIONS = yes_no(  # Remove in 0.16, except for accepting it
     "cluster-proxy-transactions",
     False,
-    "Transactions on a proxy port may span slots. They are isolated, but may run in part if a node fails.",
+    "Transactions may span slots even while a member runs Shoal 0.14. They can then run in part.",
 )
 CLUSTER_CONFIG_FILE = text(
     "cluster-config-file",

@@ -87,20 +87,26 @@ cdef class Keyspace:
         cdef uint64_t hashed = hash_of(key, len(key))
         return self.expire(record_at(self.entry_of(key, len(key), slot, hashed)), slot, hashed)
 
-    def expire_due(self, int64_t now_ms, int limit):
-        """Removes up to `limit` expired keys; returns how many."""
+    def expire_due(self, int64_t now_ms, int limit, spared_slots=()):
+        """Removes up to `limit` expired keys of the other slots; returns how many."""
         cdef KeyExpiries expiries = self.expiries
         cdef const char* record
         cdef DueSlots due
         cdef int slot, removed = 0
+        cdef list skipped = []
         while removed < limit and expiries.take_earliest(now_ms, &due):
             for slot in due.slots[:due.count]:
+                if spared_slots and slot in spared_slots:
+                    skipped.append(slot)
+                    continue
                 while (record := expiries.first_in(slot, due.at_ms)) != NULL and removed < limit:
                     if expiry_of(record) > now_ms:  # the index clamps times in the far future
                         limit = 0
                         break
                     self.expire(record, slot, hash_of(key_of(record), key_bytes(record)))
                     removed += 1
+        for slot in skipped:
+            expiries.first_in(slot, 0)  # puts it back into the index
         return removed
 
     def is_over(self, int64_t expire_at_ms, int64_t now_ms):

@@ -11,6 +11,7 @@ class AofBuffer(Sink):
     written_fed: int
     written_offset: int
     synced_fed: int
+    kept_fed: int
     size_bytes: int
     appender: Appender | None
     syncer: Syncer | None

@@ -23,7 +23,7 @@ Rule = Callable[[list[float]], float]
 OFFSET = "master_repl_offset"
 NEVER_RESET = (
     OFFSET, "used_", "slot_migrations_", "proxy_", "acl_", "rdb_", "aof_", "total_forks", "evicted_scripts",
-    "total_eviction_", "unconfirmed_",
+    "total_eviction_", "unconfirmed_", "resolved_",
 )  # fmt: skip
 """How the names of the counters begin that CONFIG RESETSTAT leaves alone."""
 
@@ -34,7 +34,7 @@ _COUNTER = re.compile(
     r"|(expired?|eventloop|reply_buffer)_.*(?<!_perc)|.*_(hits|misses|disconnections|sum|cnt)"
     r"|rejected_connections|unexpected_error_replies|internal_errors|slowlog_commands_count|lazyfreed_objects"
     r"|slot_migrations_(succeeded|failed)|proxy_forwarded_requests|rdb_saves|aof_rewrites|unconfirmed_writes"
-    rf"|one_shard_requests|{_FRACTIONAL.pattern}"
+    rf"|one_shard_requests|resolved_transactions|{_FRACTIONAL.pattern}"
 )
 _HIGHEST = re.compile(
     r".*_(in_progress|scheduled|running|time|time_sec|age|perc|ratio|pause_ms|usec|max|failures|backlog_active|period_active)"

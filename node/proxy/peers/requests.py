@@ -6,9 +6,13 @@ this node's names.
 
 from __future__ import annotations
 
+import secrets
+from itertools import count
+
 from node.base.errors import CommandError
 from node.config.config import Config
-from node.config.table import CLUSTER_NODE_TIMEOUT, CLUSTER_PROXY_TIMEOUT, CLUSTER_PROXY_TRANSACTIONS
+from node.config.table import CLUSTER_NODE_TIMEOUT, CLUSTER_PROXY_TIMEOUT
+from node.proxy.commit.entries import transaction_name
 from node.proxy.forwarding.routing import EncodedRequests
 from node.registry.registry import CommandTable
 from node.resp.encode import command
@@ -19,6 +23,7 @@ DISABLED = b" (disabled by rename-command)"
 class InternalRequests(EncodedRequests):
     def __init__(self, table: CommandTable, config: Config) -> None:
         self._table = table
+        self._numbers = count(secrets.randbits(48))
         self.greeting = self.encode(b"HELLO")  # every user may send it, and it changes nothing
         self.asking = self.encode(b"ASKING")
         self.untracked = self.encode(b"CLIENT", b"CACHING", b"NO")
@@ -33,8 +38,6 @@ class InternalRequests(EncodedRequests):
         self.can_reserve = all(
             map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_MULTI", b"_RESERVE"))
         )
-        self._follow_transactions(config[CLUSTER_PROXY_TRANSACTIONS])
-        config.on_change(CLUSTER_PROXY_TRANSACTIONS, self._follow_transactions)
         self._follow_timeout(config[CLUSTER_PROXY_TIMEOUT])
         config.on_change(CLUSTER_PROXY_TIMEOUT, self._follow_timeout)
         self._follow_node_timeout(config[CLUSTER_NODE_TIMEOUT])
@@ -46,8 +49,10 @@ class InternalRequests(EncodedRequests):
     def _follow_timeout(self, timeout_ms: int) -> None:
         self.timeout_ms = timeout_ms
 
-    def _follow_transactions(self, is_on: bool) -> None:
-        self.may_span_slots = is_on and self.can_reserve
+    def prepare(self, lease_ms: int, client_id: int, shards: bytes) -> bytes:
+        """The request that prepares each part of a new transaction."""
+        name = transaction_name(client_id, next(self._numbers))
+        return command([self.reserve, b"PREPARE", b"%d" % lease_ms, name, shards])
 
     def name(self, declared_name: bytes) -> bytes:
         """Returns a command's name after rename-command.

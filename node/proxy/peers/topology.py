@@ -10,6 +10,7 @@ from gossip.core import Core
 from gossip.member import Member
 from gossip.slots import SlotSet
 from node.base.faults import Faults
+from node.proxy.commit.entries import shard_of
 from node.proxy.forwarding.native_links import SELF as SELF  # re-exported
 from node.proxy.forwarding.owners import Owners
 
@@ -26,9 +27,11 @@ class Topology(Owners):
         self._core = core
         self._faults = faults
         self.changed = trio.Event()
+        self._shards: dict[Address | None, bytes] = {}
 
     def note_change(self) -> None:
         self.version += 1
+        self._shards = {}
         self.changed.set()
         self.changed = trio.Event()
 
@@ -37,6 +40,14 @@ class Topology(Owners):
 
     def list_ids(self) -> dict[Address | None, str]:
         return {self._address_of(each): each.node_id for each in self._core.state.members.values()}
+
+    def shards_at(self, nodes: list[Address]) -> bytes:
+        """The nodes' shards, as a prepared part names them. An owner refuses those that are unknown."""
+        if not self._shards:
+            self._shards = {
+                self._address_of(each): shard_of(each) for each in self._core.state.members.values()
+            }
+        return b",".join([self._shards.get(node, b"?") for node in nodes])
 
     def _address_of(self, member: Member) -> Address | None:
         """The port that replicas use."""

@@ -35,17 +35,17 @@ def refused_in_transaction(command: Command) -> CommandError:
     )
 
 
-def across_slots(keys: list[bytes], *, needs_directive: bool) -> CommandError:
+def across_slots(keys: list[bytes], *, lacks_support: bool) -> CommandError:
     """Returns the error for keys in different slots.
 
-    `needs_directive`: cluster-proxy-transactions would allow the request.
+    `lacks_support`: the request would be allowed if all members knew the atomic commit.
     """
     other = next((key for key in keys if key_slot(key) != key_slot(keys[0])), None)
     if other is None:
         return CommandError(
             b"CROSSSLOT The request needs two databases, which are in different slots. Keep its keys in one."
         )
-    remedy = b"Set cluster-proxy-transactions to yes, give" if needs_directive else b"Give"
+    remedy = b"Run Shoal 0.15 or later on all nodes, give" if lacks_support else b"Give"
     return CommandError(
         b"CROSSSLOT '%b' and '%b' are in different slots, so nothing was done. %b the keys %b, or %b."
         % (keys[0][:_SHOWN_BYTES], other[:_SHOWN_BYTES], remedy, SAME_TAG, ANY_KEYS)

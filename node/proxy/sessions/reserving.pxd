@@ -30,6 +30,7 @@ cdef class Reserving(Pieces):
     cdef Mode _mode
     cdef int64_t _patience_ms, _lease_ms
     cdef bint _is_in_order, _has_conflict
+    cdef bint _prepares  # the parts are prepared before they run
     cdef bint _is_late  # an owner has taken longer than the patience, so no part keeps its reservation
     cdef Part* _failed  # the first that was refused or lost; or NULL
 

@@ -11,7 +11,7 @@ all owners for a while if a client's parts have to be released again and again, 
 request would never find that out, so new clients ask in order for a second after any release at their node.
 
 A request keeps reservations only for a while, its *patience*, as long as another part waits. Then it releases them, so an owner that
-hangs holds up no slots of others. The owners' leases last a node timeout longer: this node may stall between two EXECs.
+hangs holds up no slots of others. The owners' leases last a little longer. If one runs out, the request begins again.
 
 The part of a split request is sent as a `_PART`, if its owner knows that. Any other part is framed as a transaction. So is a long
 one, which the owner then queues without a copy, and a read in two phases.
@@ -37,6 +37,7 @@ cdef enum:
     ORDERED_ATTEMPTS = 50  # that follow them
     NEW_ATTEMPTS = 20  # after which a client is no longer new
     ORDERED_NS = 1000000000
+    MARGIN_MS = 500
 
 cdef const char** _MODES = [b"READ", b"WRITE", b"KEEP"]  # by `Mode`
 
@@ -140,8 +141,11 @@ cdef class Reserving(Pieces):
         self.sort_parts()
         self._mode, self._failed, self._has_conflict, self._is_late = mode, NULL, False, False
         self._patience_ms = self._lease_ms = patience_ms
+        cdef bint writes_to_several = mode == WRITE and self.part_count() > 1
+        self._prepares = writes_to_several and self._requests.may_prepare
         if mode != KEEP:  # else an expired lease only makes the read begin again
-            self._lease_ms += self._requests.grace_ms
+            # Remove in 0.16: unprepared parts must outlast a stall of this node between two EXECs.
+            self._lease_ms += self._requests.grace_ms if writes_to_several and not self._prepares else MARGIN_MS
             self._timer.start(self._session._clients.clock.steady() + patience_ms)
         self.buffers.envelope.size = 0
         if not (self._is_transaction or mode == READ or self._requests.part is None) and self.buffers.text.size < SHARED_BYTES_MIN:

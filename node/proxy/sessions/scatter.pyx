@@ -1,12 +1,13 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Gets the parts of one request (`node.proxy.forwarding.splitting`) to their owners, while slots move and primaries change.
 
-*Apart*, the parts run independently, and each is repeated by itself.
+*Apart*, the parts run independently, and each is repeated by itself. That is for WATCH, and for clusters with other servers.
 
-*Isolated*, with `cluster-proxy-transactions`, they run in two phases. First each owner checks its part and reserves its slots
-(reserving.pyx). Then all owners run their parts. Since nothing runs before everything is reserved, no client sees half, and
-after a refusal the whole may be repeated. The decision is not logged: if a node fails in the second phase,
-only some parts may run.
+*Isolated*, they run in two phases. First each owner checks its part and reserves its slots (reserving.pyx). Then all owners run
+their parts. Since nothing runs before everything is reserved, no client sees half, and after a refusal the whole may be repeated.
+
+In between, the owners *prepare* a write to several shards (`node.proxy.commit`). It is committed once all have, whatever
+becomes of this node. So only a refusal allows a DISCARD. After any other failure the links are closed, and the owners decide.
 
 Reads need only one phase: each owner answers as it reserves, and keeps its reservation until all have answered. So
 all answers were true at that moment. If anything fails, takes long or changes the routes, the read is repeated in two phases.
@@ -35,20 +36,27 @@ from functools import partial
 
 from node.client.table import INTERNAL_ERROR
 from node.proxy.forwarding.frames import TOO_LARGE
-from node.proxy.peers.refusals import aborted_by, outcome, refusal_in
+from node.proxy.peers.refusals import Refusal, aborted_by, outcome, refusal_in
 from node.proxy.peers.retries import UNKNOWN, SlotRequest, not_served
+from node.proxy.sessions.errors import across_slots
 from node.proxy.sessions.gathering import PartFailedError, checked
 
 cdef enum:
     BYTES_PER_MS = 5000  # a long transaction takes a while to reach the later owners
     KEPT_LEASE_MS = 500  # if this node dies, writes wait for so long
+    PREPARED_LEASE_MS = 500  # after which the owners ask each other
     TWO_PHASES_MS = 1000  # for so long after a read had to be repeated, its client tries none in one phase
     NS_PER_MS = 1000000
 
-cdef bytes _IN_PART = (
+cdef bytes _ALL_OR_NOTHING = (
+    b"-UNCONFIRMED A node failed while this request ran on several shards. "
+    b"It takes effect on all of them or on none, and was not repeated.\r\n"
+)
+cdef bytes _IN_PART = (  # Remove in 0.16
     b"-UNCONFIRMED A node failed while this request ran on several shards. "
     b"Some parts may have been executed, and none was repeated.\r\n"
 )
+cdef bytes _LEASE_ENDED = aborted_by(b"-TRYAGAIN The reservation has ended\r\n")
 cdef bytes _IN_USE = b"-TRYAGAIN Some keys were in use for longer than cluster-proxy-timeout, so nothing was done\r\n"
 cdef bytes _OTHERS_CHANGED = b" (but some of the keys were changed)\r\n"
 cdef bytes _FOREIGN_OWNER = (
@@ -63,6 +71,7 @@ cdef enum Phase:
     APART
     IN_SLOT  # a watched transaction runs as on any server
     RESERVING
+    PREPARING
     RUNNING
 
 
@@ -134,6 +143,8 @@ cdef class Scatter(Reserving):
                 self._take_apart()
             elif self._phase == IN_SLOT:
                 self._take_in_slot()
+            elif self._phase == PREPARING:
+                self._take_votes()
             elif self._phase == RUNNING:
                 self._take_results()
             elif self._mode == KEEP:
@@ -164,6 +175,8 @@ cdef class Scatter(Reserving):
             return self._run_in_slot(link)
         if self._foreign_link() != NULL:
             return self._end_with(_FOREIGN_OWNER % (<Link> self._foreign_link()).address)
+        if self.part_count() > 1 and not (self._has_one_slot or self._requests.may_span_slots):  # the members have changed
+            return self._end_with(b"-%b\r\n" % across_slots(list(self.keys()), lacks_support=True).text)
         return self._reserve()
 
     cdef bint _is_atomic(self) noexcept nogil:
@@ -440,19 +453,58 @@ cdef class Scatter(Reserving):
         return 0
 
     cdef int _run_reserved(self) except -1 nogil:
-        """Runs all parts if each has at least half of its lease left."""
+        """Runs all parts if each has at least half of its lease left. An owner checks by itself whether it may prepare."""
         cdef int number
         cdef Part* part
         if self._failed != NULL:
             return self._give_up(self._failed, True)
-        if self._is_late or now_ns() - self._began_ns > self._lease_ms // 2 * NS_PER_MS:
+        if self._is_late or (not self._prepares and now_ns() - self._began_ns > self._lease_ms // 2 * NS_PER_MS):
             return self._retry_patiently()
         for number in range(self.part_count()):
             part = self.part(number)
             if (<Link> part.link).closing:
                 return self._give_up(part, False)
-        self._phase, self._wanted_patience_ms = RUNNING, 0
+        self._wanted_patience_ms = 0
         self._note_writes()
+        return self._prepare() if self._prepares else self._run_parts()
+
+    cdef int _prepare(self) except -1 with gil:
+        cdef int number
+        cdef list nodes = [(<Link> self.part(number).link).node for number in range(self.part_count())]
+        cdef bytes request = self._requests.prepare(PREPARED_LEASE_MS, self._session.client.id, self._session._owners.shards_at(nodes))
+        self._phase = PREPARING
+        for number in range(self.part_count()):
+            self.add(request)
+            self.ask(self.part(number), 1)
+        return 0
+
+    cdef int _take_votes(self) except -1 nogil:
+        cdef int number
+        for number in range(self.part_count()):
+            if self.reply_kind(self.part(number)) == c"-":
+                return self._take_missing_votes()
+        return self._run_parts()
+
+    cdef int _take_missing_votes(self) except -1 with gil:
+        cdef int number
+        for number in range(self.part_count()):
+            replies = self.replies_of(self.part(number))
+            if replies and (vote := _last(replies)).startswith(b"-") and not vote.startswith(b"-UNCONFIRMED"):
+                return self._take_refusal(self.part(number), vote)
+        raise PartFailedError(_ALL_OR_NOTHING)
+
+    cdef int _take_refusal(self, const Part* refused, bytes vote) except -1:
+        cdef int number
+        for number in range(self.part_count()):
+            self.part(number).is_short = False  # even a refused one has its transaction open
+        self.release_all()
+        if vote.startswith(b"-OOM"):
+            raise PartFailedError(vote)
+        return self._repeat(refused, Refusal(vote))
+
+    cdef int _run_parts(self) except -1 nogil:
+        cdef int number
+        self._phase = RUNNING
         for number in range(self.part_count()):
             (<Link> self.part(number).link).is_in_transaction = False
             self.add(self._requests.exec)
@@ -488,13 +540,15 @@ cdef class Scatter(Reserving):
                 continue
             is_too_large = self._is_too_large(self.part(number))
             if not is_too_large:
-                with gil:
-                    if self._is_write:
-                        raise PartFailedError(_IN_PART)
-                    return self._repeat(self.part(number), None)
+                return self._take_failed_run(self.part(number))
         if is_too_large:
             raise PartFailedError(TOO_LARGE)
         return self._end_isolated()
+
+    cdef int _take_failed_run(self, const Part* failed) except -1 with gil:
+        if not self._is_write or (self.part_count() == 1 and self.replies_of(failed) == [_LEASE_ENDED]):
+            return self._repeat(failed, None)
+        raise PartFailedError(_ALL_OR_NOTHING if self._prepares or self.part_count() == 1 else _IN_PART)
 
     cdef bint _is_too_large(self, const Part* part) except -1 with gil:
         return self.reply_kind(part) == c"-" and _last(self.replies_of(part) or [None]) == TOO_LARGE

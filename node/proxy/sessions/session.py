@@ -188,7 +188,7 @@ class Session(BaseSession):
         if is_queued and (cmd.route >= Route.SESSION or len(keys) < 2):
             raise errors.refused_in_transaction(cmd)
         if not has_handler:
-            raise errors.across_slots(keys, needs_directive=cmd.route in SPLIT)
+            raise errors.across_slots(keys, lacks_support=cmd.route in SPLIT)
         if self.server.runs.is_busy and not cmd.flags & Flag.ALLOW_BUSY:  # no task runs until the script ends
             raise CommandError(self.server.runs.busy_text())
         return HANDLERS[cmd.name](self, cmd, argv)

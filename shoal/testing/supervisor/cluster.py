@@ -53,9 +53,8 @@ class ClusterRig(Rig):
     def _defaults(self, server: tuple[str, ...]) -> dict[str, str]:
         defaults = {**super()._defaults(server), "cluster-node-timeout": "2000"}
         if self._options.proxy and Path(server[0]).name not in _PEERS:
-            durable = "min-replicas-to-acknowledge" in self._options.common.config
             tls, one_shard = self._options.tls is not None, self._options.one_shard
-            defaults |= proxy_directives(self._proxy_port, tls=tls, durable=durable, one_shard=one_shard)
+            defaults |= proxy_directives(self._proxy_port, tls=tls, one_shard=one_shard)
         return defaults
 
     def _port_count(self) -> int:

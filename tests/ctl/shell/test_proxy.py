@@ -25,7 +25,6 @@ def started():
 def url(started):
     for node in started.nodes:
         node.call("FLUSHALL")
-        node.call("CONFIG", "SET", "cluster-proxy-transactions", "yes")
     return started.url
 
 
@@ -112,23 +111,18 @@ def test_a_shard_that_refuses_its_part_stops_all_of_mset(shell, url, started):
         started.primary_of("b").call("CONFIG", "SET", "min-replicas-to-write", 0)
 
 
-@pytest.mark.parametrize(
-    ("start", "remedy"),
-    [
-        ("CONFIG SET cluster-proxy-transactions no", "cluster-proxy-transactions"),
-        ("ACL SETUSER plain on >pw ~* +@all -info; AUTH plain pw", "--addr"),
-    ],
-)
-def test_a_refusal_says_what_to_do(shell, url, start, remedy):
-    assert remedy in shell(url, typed=f"{start};{TRANSACTION}".replace(";", "\n"), status=1).stderr
+def test_a_refusal_says_what_to_do(shell, url):
+    script = f"ACL SETUSER plain on >pw ~* +@all -info; AUTH plain pw;{TRANSACTION}"
+    assert "--addr" in shell(url, typed=script.replace(";", "\n"), status=1).stderr
     assert shell.replies(url, "DBSIZE") == [0]
 
 
-def test_a_watch_that_the_port_has_missed_is_not_dropped(shell, url):
-    directive = "CONFIG SET cluster-proxy-transactions"
-    shell.replies(url, f"{directive} no")
-    script = f"WATCH a; INCR a; {directive} yes; {TRANSACTION}; {TRANSACTION}"
-    assert shell.replies(url, script, status=1)[6::4] == ["-EXECABORT", [2, 1]]
+def test_a_watch_that_the_port_has_missed_is_not_dropped(shell, url, monkeypatch):
+    """The first WATCH finds the port's transactions off."""
+    answers = iter([False] * 2)
+    monkeypatch.setattr("ctl.shell.execute.proxy.has_transactions", lambda _: next(answers, True))
+    script = f"WATCH a; INCR a; {TRANSACTION}; {TRANSACTION}"
+    assert shell.replies(url, script, status=1)[5::4] == ["-EXECABORT", [2, 1]]
 
 
 def test_another_cluster_on_the_port_gets_nothing(shell, url, shoal_cluster, monkeypatch):

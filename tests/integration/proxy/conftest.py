@@ -24,6 +24,8 @@ CONFIG = {
     "cluster-proxy-timeout": 50_000,
     "min-replicas-acknowledge-timeout": 60_000,
 }
+APART = ("--rename-command", '_MULTI ""')
+"""Nodes cannot reserve, so requests run as they do in a cluster with Redis or Valkey."""
 PATIENCE = ("--loadmodule", str(Path(__file__).with_name("patience.py")))
 
 

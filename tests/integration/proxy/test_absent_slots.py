@@ -335,7 +335,7 @@ def test_a_flush_reaches_a_node_that_imports_its_first_slot_from_redis(beside_re
 
 @pytest.mark.parametrize("others", [(), ("a",)], ids=["one slot", "two slots"])
 def test_a_watch_at_the_importer_ends_if_only_the_owner_gives_up_the_move(start_cluster, others):
-    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    cluster = start_cluster()
     open_slot(cluster, 1, 2)
     watchers = [cluster.connect(number, ("WATCH", "c", *others)) for number in range(4)]
     for watcher in watchers:
@@ -361,7 +361,7 @@ def test_a_watch_at_the_importer_ends_when_the_slot_is_opened_again(start_cluste
 
 @pytest.mark.parametrize("others", [(), (("INCR", "b"),)], ids=["one slot", "two slots"])
 def test_a_transaction_does_not_follow_ask_to_a_copy_of_a_key_that_has_not_moved(start_cluster, others):
-    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    cluster = start_cluster()
     clients, source = [cluster.connect(number, ("SET", "c", 0)) for number in range(4)], cluster.admins[1]
     migrate = ("MIGRATE", "127.0.0.1", cluster.nodes[2].port, "c", 0, 60_000)
     open_slot(cluster, 1, 2)

@@ -12,6 +12,8 @@ import pytest
 from gossip.slots import key_slot
 from waiting import wait_until
 
+from .conftest import APART
+
 SLOT = key_slot(b"c")
 
 
@@ -92,7 +94,9 @@ def close_slot(cluster) -> None:
         assert cluster.admins[number].ask("CLUSTER", "SETSLOT", SLOT, "NODE", cluster.ids[2]) == b"OK"
 
 
-def test_no_error_is_seen_while_a_slot_moves_key_by_key(cluster):
+def test_no_error_is_seen_while_a_slot_moves_key_by_key(start_cluster):
+    """An atomic MGET would wait until its keys are together again."""
+    cluster = start_cluster(*APART)
     with counting(cluster, range(4)) as (counters, go_on):
         open_slot(cluster)
         for key in cluster.admins[1].ask("CLUSTER", "GETKEYSINSLOT", SLOT, 100):
@@ -120,7 +124,7 @@ def test_requests_for_keys_on_both_sides_of_a_move_wait_for_its_end(cluster, at)
 
 @pytest.mark.parametrize("others", [("{c}1", "{c}2", "g"), ("{c}1", "{c}2", "a")], ids=["one owner", "two"])
 def test_an_atomic_request_is_not_run_key_by_key_beside_a_half_moved_slot(start_cluster, others):
-    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    cluster = start_cluster()
     client = cluster.connect(0, ("MSET", *[each for key in others for each in (key, "old")]))
     open_slot(cluster)
     migrate(cluster, "{c}1")

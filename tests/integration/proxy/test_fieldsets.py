@@ -84,7 +84,7 @@ def test_a_transaction_may_use_a_fieldset_but_not_change_one(cluster, at):
 
 
 def test_a_transaction_across_shards_needs_only_the_permission_for_himport(start_cluster):
-    cluster = start_cluster("--cluster-proxy-transactions", "yes", "--worker-threads", "2")
+    cluster = start_cluster("--worker-threads", "2")
     for admin in cluster.admins:
         admin.ask("ACL", "SETUSER", "loader", "on", ">secret", "~[abc]", "+himport", "+multi", "+exec")
     client = cluster.connect(0, ("AUTH", "loader", "secret"), PREPARE, ("MULTI",))

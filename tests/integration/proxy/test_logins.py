@@ -153,7 +153,7 @@ def test_clients_and_links_use_tls(free_port, tls_arguments, certificates):
 def test_a_transaction_opens_a_tls_link(free_port, tls_arguments, certificates):
     """Its task is a compiled coroutine, and only TLS makes it take one of trio's locks."""
     ports = [{"tls-port": free_port(), "cluster-proxy-tls-port": free_port()} for _ in range(2)]
-    config = {"tls-replication": "yes", "cluster-proxy-transactions": "yes", "cluster-node-timeout": 15_000}
+    config = {"tls-replication": "yes", "cluster-node-timeout": 15_000}
     config.update(zip(tls_arguments[::2], tls_arguments[1::2], strict=True))
     with (
         Cluster(shards=2, replicas=0, config=config, node_config=ports),

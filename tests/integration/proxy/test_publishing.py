@@ -49,7 +49,7 @@ def test_counts_in_transactions(cluster, at, channel):
 
 
 def test_a_transaction_across_shards_publishes_in_order_and_after_its_writes(start_cluster, channel):
-    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    cluster = start_cluster()
     subscriber, *_ = subscribe_everywhere(cluster, channel)
     clients, reader = [cluster.connect(node) for node in range(4)], cluster.connect(0)
     for number in range(20):

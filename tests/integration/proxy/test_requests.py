@@ -9,12 +9,14 @@ import redis
 
 from waiting import wait_until
 
+from .conftest import APART
+
 CROSS = (
     "-CROSSSLOT 'a' and 'b' are in different slots, so nothing was done. Give the keys the same hash tag, "
     "as in {user1}:name and {user1}:mail, or use an unsharded database "
     "(SELECT 1, with cluster-unsharded-databases yes) or a cluster made with --one-shard."
 )
-NEEDS_DIRECTIVE = CROSS.replace("Give", "Set cluster-proxy-transactions to yes, give")
+LACKS_SUPPORT = CROSS.replace("Give", "Run Shoal 0.15 or later on all nodes, give")
 
 
 def test_a_client_that_knows_no_cluster_reaches_every_key(cluster, at):
@@ -143,10 +145,10 @@ def test_a_split_command_is_one_request_for_each_node_and_propagated_by_key(clus
     assert cluster.admins[3].info("commandstats")["cmdstat_del"].startswith(f"calls={count},")
 
 
-def test_an_error_says_if_a_part_of_a_split_write_has_run(cluster):
+def test_an_error_says_if_a_part_of_a_split_write_has_run(start_cluster):
+    cluster = start_cluster(*APART)
     cluster.admins[2].ask("CONFIG", "SET", "min-replicas-to-write", 1)
     reply = cluster.connect(0).ask("MSET", "a", 1, "b", 1)
-    cluster.admins[2].ask("CONFIG", "SET", "min-replicas-to-write", 0)
     assert reply == "-NOREPLICAS Not enough good replicas to write. (but some of the keys were changed)"
 
 
@@ -242,13 +244,15 @@ def test_a_transaction_runs_at_its_slot(cluster, at):
     assert (replies[:2], replies[2][:10], replies[3], after) == ([1, b"PONG"], "-WRONGTYPE", None, b"1")
 
 
-def test_a_transaction_across_slots_does_nothing(cluster, at):
-    client = cluster.connect(at)
+def test_a_transaction_across_slots_does_nothing_without_reservations(start_cluster, at):
+    client = start_cluster(*APART).connect(at)
     assert client.pipeline(("MULTI",), ("SET", "a", 1), ("SET", "b", 1), ("EXEC",), ("DBSIZE",))[3:] == [
-        NEEDS_DIRECTIVE,
+        LACKS_SUPPORT,
         0,
     ]
-    assert client.ask("WATCH", "a", "b") == NEEDS_DIRECTIVE
+    assert client.ask("WATCH", "a", "b") == LACKS_SUPPORT
+    assert client.pipeline(("WATCH", "a"), ("MULTI",), ("INCR", "b"), ("EXEC",))[-1] == LACKS_SUPPORT
+    assert client.pipeline(("WATCH", "a"), ("WATCH", "b"), ("UNWATCH",))[1] == LACKS_SUPPORT
     for wrong in ("MGET a b", "SELECT 1", "CLIENT SETNAME x", "DBSIZE", "NOTHING"):
         _, _, error, abort, size = client.pipeline(
             ("MULTI",), ("SET", "c", 1), wrong.split(), ("EXEC",), ("DBSIZE",)
@@ -268,8 +272,6 @@ def test_watch_aborts_a_transaction_only_after_a_change(cluster, at):
         assert client.ask("WATCH", "c") == b"OK"
         assert other.ask("SET", "c", 5) == b"OK"
         assert client.pipeline(ending, ("WATCH", "{c}2"), *transaction)[-1] == expected
-    assert client.pipeline(("WATCH", "a"), *transaction)[-1].startswith("-CROSSSLOT 'a' and 'c'")
-    assert client.pipeline(("WATCH", "c"), ("WATCH", "a"))[-1].startswith("-CROSSSLOT 'c' and 'a'")
 
 
 def blocked_at(cluster, number: int) -> int:

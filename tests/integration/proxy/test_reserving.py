@@ -46,7 +46,7 @@ def reservations_at_the_last_owner(cluster, client, *, is_released):
     wait_until(lambda: calls(last, "discard") >= discarded + is_released)
     first.ask("CLIENT", "UNPAUSE")
     assert len([client.next() for _ in INCREMENTS][-1]) == 3
-    return calls(last, "_reserve") - reserved
+    return calls(last, "_reserve") - reserved - 1  # the last one prepares
 
 
 def test_owners_are_asked_in_order_for_a_while_after_three_conflicts(cluster):
@@ -179,6 +179,7 @@ def test_an_owner_that_holds_writes_for_a_move_is_read_in_two_phases(start_clust
     """The receiver may serve the slot before a kept reservation ends."""
     cluster, target = start_cluster(*ON), start_single()()
     client, owner = cluster.connect(0, ("MSET", "b", 1, "c", 2, "{c}leaving", 3)), cluster.admins[1]
+    owner.ask("CONFIG", "RESETSTAT")
     target.ask("CLIENT", "PAUSE", 600_000, "WRITE")
     cluster.direct(1).post(("MIGRATE", "127.0.0.1", target.socket.getpeername()[1], "{c}leaving", 0, 60_000))
     wait_until(lambda: target.info("clients")["blocked_clients"] == "1")

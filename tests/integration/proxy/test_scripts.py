@@ -43,10 +43,8 @@ def test_evalsha_follows_eval_in_a_pipeline(cluster, at):
 
 def test_evalsha_follows_eval_in_a_transaction_across_shards(cluster, at):
     text, sha = new_script()
-    assert cluster.admins[at].ask("CONFIG", "SET", "cluster-proxy-transactions", "yes") == b"OK"
     requests = [("EVAL", text, 1, "a"), *[("EVALSHA", sha, 1, key) for key in "abc"]]
     assert cluster.connect(at).pipeline(("MULTI",), *requests, ("EXEC",))[-1] == [1] * 4
-    assert cluster.admins[at].ask("CONFIG", "SET", "cluster-proxy-transactions", "no") == b"OK"
 
 
 def test_an_unknown_script_is_fetched(cluster, at):
@@ -178,7 +176,7 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
 
 
 def test_info_in_a_script_describes_the_cluster(start_cluster):
-    cluster = start_cluster("--cluster-proxy-transactions", "yes", *PATIENCE)
+    cluster = start_cluster(*PATIENCE)
     client = cluster.connect(0, *[("SET", key, 1) for key in "abc"], LOAD)
     for at in (0, 1, 3):
         check_info_in_scripts(cluster, at)

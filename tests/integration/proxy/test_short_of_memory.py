@@ -10,6 +10,8 @@ from address_space import room_of
 from gossip.slots import key_slot
 from waiting import wait_until
 
+from .conftest import APART
+
 MB = 1 << 20
 VALUE = b"x" * 10_000
 KEYS = [b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(25)]
@@ -52,7 +54,7 @@ def test_popped_jobs_reach_their_workers_while_memory_is_short(start_cluster):
     ids=["MGET", "isolated MGET", "transaction", "FT.SEARCH"],
 )
 def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
-    cluster = start_cluster("--cluster-proxy-transactions", isolated)
+    cluster = start_cluster(*APART if isolated == "no" else ())
     admin = cluster.connect(0, ("FT.CREATE", "i", "SCHEMA", "t", "TAG"))
     admin.pipeline(*(("SET", key, VALUE) for key in KEYS))
     admin.pipeline(*(("HSET", key + b"h", "t", "a", "v", VALUE) for key in KEYS))
@@ -68,7 +70,7 @@ def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
 
 
 def test_transactions_that_share_no_slots_run_at_once(start_cluster):
-    cluster = start_cluster("--cluster-proxy-transactions", "yes")
+    cluster = start_cluster()
     admin, clients = cluster.connect(0), connect_many(cluster, 350)
     names = [b"%d" % number for number in range(2000)]
     lists = [name for name in names if key_slot(name) < 5000][: len(clients)]

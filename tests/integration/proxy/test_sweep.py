@@ -8,6 +8,7 @@ import pytest
 
 from waiting import wait_until
 
+from .conftest import APART
 from .test_keyspace import SLOT, migrate, open_slot
 from .test_transactions import KEYS, ON, calls, in_order, make_spare, transaction
 
@@ -18,7 +19,7 @@ def wait_for_blocked(admin, count):
 
 @pytest.mark.parametrize("transactions", ["yes", "no"])
 def test_a_flush_keeps_a_later_transaction_whole_although_one_of_its_keys_moves(start_cluster, transactions):
-    cluster = start_cluster(*ON, "--cluster-proxy-transactions", transactions)
+    cluster = start_cluster(*ON, *APART if transactions == "no" else ())
     client, writer, (slow, source, target, _) = cluster.connect(3), cluster.connect(1), cluster.admins
     open_slot(cluster, 1, 2)
     slow.ask("CLIENT", "PAUSE", 600_000, "WRITE")

@@ -163,7 +163,7 @@ OF_ONE_USER = {
 
 def test_every_command_needs_only_its_own_permission(start_cluster, start_single):
     """No node logs a denial that one server does not, so none is hidden in a partial reply either."""
-    cluster, connect_single = start_cluster("--cluster-proxy-transactions", "yes"), start_single()
+    cluster, connect_single = start_cluster(), start_single()
     specs = {spec.name.decode(): spec for spec in DECLARED if spec.handler}
     names = [*sorted(specs.keys() - ARGUMENTS.keys()), *ARGUMENTS]
     names = [name for name in names if specs[name].route not in (Route.ONE_NODE, Route.CLUSTER_ONLY)]

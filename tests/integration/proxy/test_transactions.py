@@ -1,4 +1,4 @@
-"""With cluster-proxy-transactions, a transaction may span shards, and no client sees half of it."""
+"""A transaction may span shards, and no client sees half of it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from waiting import wait_until
 
 from .conftest import running
 
-ON = ("--cluster-proxy-transactions", "yes", "--cluster-proxy-timeout", "600000")  # so it is patient
+ON = ("--cluster-proxy-timeout", "600000")  # so it is patient
 KEYS = "bca"  # of the primaries 0, 1 and 2
 ABORTED = "-EXECABORT Transaction discarded because of"
 
@@ -412,7 +412,7 @@ def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
         looper.post(("EVAL", "while true do end", 1, other))
         wait_until(lambda: owner.ask("PING") != b"PONG")
     last = cluster.admins[in_order(cluster)[2]]
-    wait_until(lambda: last.ask("DBSIZE"))
+    wait_until(lambda: last.info("stats")["undecided_transactions"] == "1")
     assert owner.ask("SCRIPT", "KILL") == b"OK"
     assert client.next() == [1, 1, 1]
     owner.ask("CONFIG", "SET", "busy-reply-threshold", 5000)
@@ -433,7 +433,7 @@ def test_an_owner_that_dies_after_reserving_leaves_the_outcome_open(start_cluste
     client, (first, _, last) = cluster.connect(3), in_order(cluster)
     with held_up(cluster, client, INCREMENTS):
         cluster.nodes[first].pause()
-    wait_until(lambda: cluster.admins[last].ask("DBSIZE"))
+    wait_until(lambda: cluster.admins[last].info("stats")["prepared_transactions"] == "1")
     cluster.nodes[first].kill()
     assert client.next().startswith("-UNCONFIRMED A node failed while this request ran on several shards.")
 

@@ -157,7 +157,7 @@ def kill_between_jobs(cluster: Cluster, *, has_worker: bool) -> None:
     ("application", "database"), [(celery, 1), (rq, 1), (bullmq, 1), (django, 1), (django, 0), (redis_cli, 0)]
 )
 def test_jobs_are_done(application: Callable[..., Iterator[Double]], database: int) -> None:
-    config = {**DURABLE, "cluster-node-timeout": 15_000, "cluster-proxy-transactions": "yes"}
+    config = {**DURABLE, "cluster-node-timeout": 15_000}
     with (
         Cluster(replicas=1, proxy=True, config=config) as cluster,
         application(f"{cluster.proxy_url}/{database}") as double,

@@ -54,7 +54,7 @@ def exercise(application: Application, setup: str, **options: object) -> None:
             client.connection_pool.disconnect()
             job()
         return
-    config = {**DURABLE, "cluster-node-timeout": 15_000, "cluster-proxy-transactions": "yes"}
+    config = {**DURABLE, "cluster-node-timeout": 15_000}
     with Cluster(replicas=1, proxy=True, config=config) as cluster:
         kind, url = (Redis, cluster.proxy_url) if setup == "proxy" else (RedisCluster, cluster.url)
         if setup == "cluster":

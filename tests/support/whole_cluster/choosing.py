@@ -84,7 +84,6 @@ def _setup(rng: Random) -> Setup:
         limits=rng.random() < 0.5,
         indexes=rng.choice((0, 0, 0, 0, 2, 2, 150 if durable else 2)),  # others create them again and again
         replica_migration=rng.random() < 0.6,
-        transactions=rng.random() < 0.75,
     )
 
 

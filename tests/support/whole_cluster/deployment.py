@@ -103,7 +103,6 @@ class Deployment:
             "cluster-node-timeout": self._node_timeout_ms,
             "cluster-require-full-coverage": "yes" if setup.full_coverage else "no",
             "cluster-allow-replica-migration": "yes" if setup.replica_migration else "no",
-            "cluster-proxy-transactions": "yes" if setup.transactions else "no",
             "cluster-one-shard": "yes" if setup.one_shard else "no",
             "track-idle-time": "yes" if setup.idle_times else "no",
         }

@@ -266,7 +266,6 @@ def info_in_transaction_and_script(server: Single):
 
 @probe
 def transaction_across_shards(server: Single):
-    server.configure("cluster-proxy-transactions", "yes")
     return server.connect().exchange(("MULTI",), *(("INCR", key) for key in server.keys), ("EXEC",))
 
 

@@ -31,7 +31,6 @@ class Setup:
     limits: bool = False  # on memory, with eviction, and on clients' output
     indexes: int = 0
     replica_migration: bool = True
-    transactions: bool = True  # across shards, on the proxy port
     one_shard: bool = False  # the only shard takes any keys, so no client uses a hash tag
     voters: bool = False  # named ones, if there are three nodes
     witness: bool = False  # implies `voters`

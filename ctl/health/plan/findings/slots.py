@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from ctl.core.plan.proxy import undecided_parts
 from ctl.health.plan.findings.finding import FIX, Finding, count, names
 from ctl.inspection import Inspection
 from ctl.roles.plan.records import promotion_advice, stranded_replica
@@ -13,6 +14,7 @@ from ctl.text import shortened, slots_named
 from gossip.slots import SLOT_COUNT, SlotSet
 
 GRANTED = "failover-granted"
+UNDECIDED_MS = 1000  # a slow disk leaves transactions undecided for a moment
 AWAIT_HANDOVER = "It ends once both shards reach each other and the voters. Start any nodes that are down."
 
 
@@ -176,6 +178,25 @@ def undecided_handovers(inspection: Inspection) -> Iterator[Finding]:
             AWAIT_HANDOVER,
             slots,
         )
+
+
+def undecided_transactions(inspection: Inspection) -> Iterator[Finding]:
+    snapshot = inspection.snapshot
+    for member in snapshot.primaries:
+        if parts := [each for each in undecided_parts(member) if each.age_ms >= UNDECIDED_MS]:
+            slots = SlotSet(slot for each in parts for slot in each.slots)
+            node_ids = {node_id for each in parts for node_id in each.awaited}
+            awaited = [each for each in snapshot.primaries if each.node_id in node_ids]
+            yield Finding(
+                "warning",
+                "undecided-transaction",
+                f"{member.name} has {count(len(parts), 'undecided transaction')} in {slots_named(slots)}:"
+                f" {', '.join(each.name for each in parts)}",
+                f"Requests for these slots wait until {names(awaited) or 'another shard'} tells the outcome.",
+                (member.node_id,),
+                "Start the nodes that are down, and end any pause of writes.",
+                slots,
+            )
 
 
 def foreign_keys(inspection: Inspection) -> Iterator[Finding]:

@@ -38,7 +38,7 @@ from waiting import wait_until
 def shared() -> Iterator[tuple[Cluster, Cluster]]:
     with (
         Cluster(shards=1, replicas=0, config={"cluster-databases": 2}) as first,
-        Cluster(shards=2, replicas=0, config={"cluster-proxy-transactions": "yes"}) as second,
+        Cluster(shards=2, replicas=0, proxy=True) as second,
     ):
         yield first, second
 

@@ -56,8 +56,15 @@ class Installation:
         return json.loads(done.stdout)
 
 
+def transact(client: Redis) -> None:
+    try:
+        client.pipeline().set("a", 1).set("b", 1).execute()
+    except RedisError as error:
+        assert "different slots" not in str(error), "what 0.14 has allowed stays allowed"  # noqa: PT017
+
+
 @contextmanager
-def writing(clients: dict[str, Any]) -> Iterator[dict[str, list[int]]]:
+def writing(clients: dict[str, Any], *, has_transactions: bool = False) -> Iterator[dict[str, list[int]]]:
     """Each client writes the hashes NAME:0, NAME:1 and so on. Gives the numbers that were acknowledged."""
     acknowledged: dict[str, list[int]] = {name: [] for name in clients}
     stopped = threading.Event()
@@ -70,6 +77,8 @@ def writing(clients: dict[str, Any]) -> Iterator[dict[str, list[int]]]:
                     acknowledged[name].append(number)
                     latest = [f"{name}:{each}" for each in acknowledged[name][-5:]]
                     assert client.exists(*latest) == len(latest), "across shards of both versions"
+                    if has_transactions and name == "proxied":
+                        transact(client)
 
     def wait_for_more() -> None:
         before = {name: len(numbers) for name, numbers in acknowledged.items()}
@@ -118,7 +127,7 @@ def test_every_acknowledged_write_is_kept(
         "unsharded": Redis(port=proxy_port, db=1, **LOGIN),
     }
     clients["proxied"].execute_command("FT.CREATE", "numbers", "SCHEMA", "n", "NUMERIC")
-    with writing(clients) as acknowledged:
+    with writing(clients, has_transactions=mode == "ordinary") as acknowledged:
         if mode != "ordinary":
             installation = Installation(tmp_path / "new", ROOT)
         else:
@@ -130,6 +139,8 @@ def test_every_acknowledged_write_is_kept(
         upgraded = installation.ctl(home, "upgrade", "--yes")["upgraded"]
         assert "no-record" not in ctl("check", "--json", status=None)
     assert [node["after"] for node in upgraded] == [f"shoal {SHOAL_VERSION}"] * 6
+    with Redis(port=proxy_port, **LOGIN) as client:
+        wait_until(lambda: client.pipeline().delete("a").delete("b").execute(), not_yet=RedisError)
     assert_kept(proxy_port, acknowledged)
     wait_until(lambda: buses(ctl) == ["protected"] * 6, "the bus is protected")
     ctl("verify")

@@ -69,8 +69,6 @@ class Machines(Nodes):
         if self.setup.durable:
             directives |= {"appendfsync": "always", "cache": "no"}
             directives |= {"min-replicas-to-acknowledge": 1} if self.setup.replicas == 1 else {}
-        if self.setup.transactions:
-            directives["cluster-proxy-transactions"] = "yes"
         return directives
 
     def settle(self) -> list[Roles]:

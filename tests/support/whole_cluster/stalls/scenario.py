@@ -17,7 +17,6 @@ class Setup(NamedTuple):
     replicas: int = 1
     appendonly: bool = False
     durable: bool = False
-    transactions: bool = True  # across shards
 
 
 class Restart(NamedTuple):
@@ -58,12 +57,11 @@ class Scenario(NamedTuple):
 
 _SETUPS = {
     Setup(): 3,
-    Setup(appendonly=True): 5,
-    Setup(appendonly=True, transactions=False): 2,
+    Setup(appendonly=True): 7,
     Setup(replicas=0, appendonly=True): 1,
     Setup(shards=1, replicas=2, appendonly=True): 1,
     Setup(shards=1, replicas=2, appendonly=True, durable=True): 1,
-    Setup(appendonly=True, durable=True, transactions=False): 1,
+    Setup(appendonly=True, durable=True): 1,
 }
 
 

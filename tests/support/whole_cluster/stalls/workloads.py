@@ -92,11 +92,8 @@ class Registers(Workload):
         choices = [self._single] * 3 + [self._several] * 2 + [self._transaction]
         self._run([self.rng.choice(choices)() for _ in range(self.rng.choice([1, 1, 2, 5]))])
 
-    def _keys(self, *, is_transaction: bool = False) -> list[bytes]:
+    def _keys(self) -> list[bytes]:
         keys = list(self._shard_of)
-        if is_transaction and not self.machines.setup.transactions:
-            shard = self._shard_of[self.rng.choice(keys)]
-            keys = [key for key in keys if self._shard_of[key] == shard]
         return self.rng.sample(keys, self.rng.randint(2, len(keys)))
 
     def _command(self, keys: list[bytes], *request: Any, **options: Any) -> Call:
@@ -120,11 +117,11 @@ class Registers(Workload):
         return self._command(keys, "MGET", *keys, fits=_are_values(len(keys)), writes=False)
 
     def _transaction(self) -> Call:
-        return transaction(list(map(self._single, self._keys(is_transaction=True))))
+        return transaction(list(map(self._single, self._keys())))
 
     def _watch(self) -> None:
         """EXEC must fail if this client has changed a watched key. Nobody else does."""
-        keys, is_changed = self._keys(is_transaction=True), self.rng.random() < 0.3
+        keys, is_changed = self._keys(), self.rng.random() < 0.3
         calls = [self._command(keys, "WATCH", *keys, fits=_is_ok, writes=False)]
         calls += [self._command(keys[:1], "SET", keys[0], _unique(), "GET", fits=_is_value)] * is_changed
         watched = self._run(calls)
@@ -350,5 +347,5 @@ def workloads(machines: Machines, excuses: Excuses, rng: Random) -> list[Workloa
         *(Registers(*context, shard=shard) for shard in (None, None, None, rng.choice(shards))),
         *(kind(*context, shard=shard) for kind in (Ledger, Jobs) for shard in shards),
         Counters(*context, is_atomic=False),
-        *(Counters(*context, is_atomic=machines.setup.transactions) for _ in range(2)),
+        *(Counters(*context, is_atomic=True) for _ in range(2)),
     ]

@@ -54,17 +54,14 @@ class Bank(Workload):
 
 
 class SpreadBank(Bank):
-    """The accounts are on different shards, if the setup allows it. Two more clients need no WATCH,
-    and at times reset all balances.
-    """
+    """The accounts are on different shards. Two more clients need no WATCH, and at times reset them."""
 
     needs = {"proxy": True, "unsharded": False}
     pause_s = 0.005
     spans_shards = True
 
     def start(self):
-        if self.deployment.setup.transactions:
-            self.prefix = self.name + b":"
+        self.prefix = self.name + b":"
         return [*super().start(), *(partial(self._transfer_and_audit, self.session()) for _ in range(2))]
 
     def _transfer_and_audit(self, session: Session) -> None:
@@ -76,10 +73,7 @@ class SpreadBank(Bank):
             self._open_accounts(session)
 
     def _is_exact(self) -> bool:
-        """During a fault a transaction across shards may run in part."""
-        if self.deployment.setup.one_shard:
-            return super()._is_exact()
-        return not self.deployment.effects.is_fault
+        return super()._is_exact() and (self.deployment.setup.one_shard or not self.deployment.may_read_stale)
 
     def finish(self) -> None:
         if not self._is_exact():
