@@ -211,7 +211,8 @@ class Chaos:
             if node.life and not node.life.paused and node.life.core.state.me.primary is not None
         ]
         if replicas:
-            is_durable = self._cluster.confirmations or self._cluster[1].settings.must_acknowledge
+            settings = self._cluster[1].settings
+            is_durable = self._cluster.confirmations or settings.must_acknowledge or settings.is_durable
             force = not is_durable and self._rng.random() < 0.5
             self._switch(self._rng.choice(replicas), force=force)
 

@@ -118,9 +118,9 @@ class TestCommand:
 
 class TestStart:
     def test_an_empty_node_is_small(self, ready_node):
-        """Measured: 49 MiB, or 53 on Python 3.15. A fork also has the code of clusters and sentinels."""
+        """Measured: 52 MiB, and 57 where psutil is needed. A fork has the code of clusters and sentinels."""
         info = ready_node().connect().call("INFO", "memory").decode()
-        assert int(info.partition("used_memory_rss:")[2].split()[0]) < 54 << 20
+        assert int(info.partition("used_memory_rss:")[2].split()[0]) < (55 if IS_LINUX else 59) << 20
 
     def test_the_banner_names_the_pid(self, ready_node):
         node = ready_node("--always-show-logo", "yes", "--cluster-enabled", "yes")

@@ -136,6 +136,18 @@ def test_the_minimum_follows_the_shard_as_one_node_grows_and_shrinks(ctl, start)
     assert (values(port), mode(ctl)) == ({value}, "durable")
 
 
+def test_the_last_of_three_nodes_does_not_write_alone(ctl, start):
+    port = start(3, 2, "--witness")
+    ctl("add-node", "--witness", "--yes")
+    ctl("voters", *(str(port + each) for each in (0, 3, 4)), "--yes")
+    kill(ctl, port + 1)
+    write(port)
+    assert minimum(port) == 2
+    kill(ctl, port + 2)
+    with pytest.raises(RedisError, match=r"NOREPLICAS|UNCONFIRMED"):
+        send(port, "SET a 1")
+
+
 def test_shards_that_are_added_to_two_nodes_get_records(ctl, start):
     port = start(2, 1)
     value = write(port)
