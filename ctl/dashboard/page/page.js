@@ -45,6 +45,7 @@ function showTotals(look) {
   total("memory", bytes(sum("memory_bytes", primaries)));
   total("clients", count(sum("clients", primaries)));
   total("nodes", count(look.nodes.length));
+  if (!look.unreachable && !look.lacks_info) total("mode", look.mode);
   if (look.last_backup) total("last backup", `${span(look.last_backup.age_s)} ago`);
   if (Number.isFinite(look.archive_lag_s)) total("archive lag", span(look.archive_lag_s));
 }
