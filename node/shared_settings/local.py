@@ -38,6 +38,7 @@ from node.shared_settings.saved import SavedSettings
 
 RETRY_S = 10.0
 KEY_CHANGES_KEPT = 4
+DELETIONS_LISTED = 100
 LOADING = "the node is loading"
 REQUIREPASS, DEFAULT_USER = name_of(DIRECTIVE, b"requirepass"), name_of(USER, DEFAULT)
 
@@ -309,13 +310,17 @@ class LocalSettings:
         }
 
     def listed(self) -> Entries:
-        """Like `values`, without the deleted users that this node does not have."""
-        running = {name_of(USER, name) for name in self._acl.users}
+        """Like `values`, but of the deleted users only the latest, and those that this node still has."""
+        entries, running = self.entries, {name_of(USER, name) for name in self._acl.users}
+        deleted = [
+            name for name, entry in entries.items() if entry.value == DELETED and name.startswith(USER)
+        ]
+        deleted.sort(key=lambda name: entries[name].time_ns)
+        hidden = set(deleted[:-DELETIONS_LISTED]) - running
         return {
             name: entry
-            for name, entry in self.entries.items()
-            if entry.value or (entry.value is not None and (name in running or not name.startswith(USER)))
-            if not name.startswith(KEY)
+            for name, entry in entries.items()
+            if name not in hidden and entry.value is not None and not name.startswith(KEY)
         }
 
     def errors(self) -> dict[str, str]:

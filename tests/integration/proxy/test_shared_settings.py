@@ -137,8 +137,7 @@ def test_the_clusters_value_holds_until_the_nodes_own_files_change_it(tmp_path):
         first.call("CLUSTER", "UNSHARE", "DIRECTIVE", "maxclients")
         for node in cluster.nodes:
             node.restart()
-            assert states(node) == {"timeout": "edited", "hz": "same", "kept": "edited"}
-            assert b"gone" not in node.call("ACL", "USERS")
+            assert states(node) == {"timeout": "edited", "hz": "same", "gone": "same", "kept": "edited"}
         cluster.settle()
         joined = cluster.join(cluster.start_node(), replica_of=first)
         wait_until(lambda: states(joined) == states(first), "a new node keeps the same edits")

@@ -119,7 +119,7 @@ def test_deleted_users_make_no_later_change_larger(create: Create) -> None:
     key, before = send(port, "CLUSTER KEY"), traffic()
     send(port, "ACL DELUSER former")
     wait_until(lambda: send(port, "CLUSTER KEY") == send(port + 1, "CLUSTER KEY") != key, "the key is new")
-    assert not [entry for entry in send(port, "CLUSTER SHARED")[5] if entry[3].startswith("gone")]
+    assert len(send(port, "CLUSTER SHARED")[5]) == 100
     assert traffic() - before < 200_000  # all entries take 700,000
 
 
