@@ -86,6 +86,7 @@ NODE_RUN = [
     "tests/integration/test_compression.py::test_every_command_sees_the_plain_string",
     "tests/integration/test_compression.py::test_a_promoted_replica_compresses_what_a_load_would",
     "tests/integration/test_search.py",
+    "tests/integration/test_synced_writes.py::test_syncs_beside_workers_and_rewrites",
     "tests/integration/test_search_model.py",
 ]
 LOCK_ASSERTIONS = "tests/node/workers/test_assertions.py"
