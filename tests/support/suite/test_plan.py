@@ -74,6 +74,7 @@ def test_the_script_runs_the_lanes_of_the_plan_or_the_one_that_is_named(
         ".ci/run": script,
         ".venv/bin/python": "#!/bin/sh\necho test",
         "bin/make": '#!/bin/sh\necho make "$@"',
+        "bin/node": f"#!/bin/sh\necho v{re.findall('NODE_VERSION=(.*)', script)[0]}.0.0",
     }
     programs |= {
         f"bin/{name}": "#!/bin/sh\nfalse"
