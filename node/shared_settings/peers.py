@@ -101,15 +101,17 @@ class Peers:
             return
         members = self._cluster.core.state.others()
         random.shuffle(members)
-        has_merged = was_refused = False
+        # Whoever refuses a node that has a key may itself have old files. Then it takes a majority.
+        needed = max(len(members) // 2 + 1, 2) if self._keyring.keys else 1
+        has_merged, refusals = False, 0
 
         async def ask() -> None:
-            nonlocal has_merged, was_refused
+            nonlocal has_merged, refusals
             while members:
                 try:
                     await self._equalize(members.pop())
                 except ExchangeError as error:
-                    was_refused |= isinstance(error, RefusedError)
+                    refusals += isinstance(error, RefusedError)
                 else:
                     has_merged = True
                     asking.cancel_scope.cancel()
@@ -118,7 +120,7 @@ class Peers:
             async with trio.open_nursery() as asking:
                 for _ in members[:START_ASKS]:
                     asking.start_soon(ask)
-        if was_refused and not has_merged:
+        if refusals >= needed and not has_merged:
             raise LockedOutError(
                 "This node has neither the present key of its cluster nor an administrator's password, "
                 "so it cannot fetch the users. Put such a password into its configuration, and restart it."

@@ -139,3 +139,5 @@ async def unite_users(fleet: Fleet, nodes: Sequence[NodeView]) -> None:
     rare = {name: users[name] for users in found for name in users if any(name not in each for each in found)}
     for node in nodes if rare else ():
         await give_users(fleet, node.address, server_name(node.info), rare)
+        # A node shares no user that is only in its files.
+        await fleet.pipeline(node.address, [("ACL", "SETUSER", *_encoded([name])) for name in rare])

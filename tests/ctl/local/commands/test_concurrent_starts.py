@@ -33,7 +33,7 @@ def other(ctl: Any) -> Iterator[Any]:
 
 
 def create(ctl: Any, port: int | None, proxy_port: int = 0) -> Verb:
-    directives = tuple(proxy_directives(proxy_port, tls=False, durable=False).items()) if proxy_port else ()
+    directives = tuple(proxy_directives(proxy_port, tls=False).items()) if proxy_port else ()
     spec = LocalSpec(ctl.directory, "127.0.0.1", port, 1, 0, OWN_SERVER, directives, Credentials())
     return partial(create_local, spec, lambda _: None, timeout_s=TIMEOUT_S)
 

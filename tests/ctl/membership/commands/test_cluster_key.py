@@ -78,12 +78,12 @@ def test_a_new_node_with_another_password_is_named(ctl: Any, create: Create, sta
 def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(
     ctl: Any, create: Create, has_former_key: bool
 ) -> None:
-    port = create(2, 1, "--password", PASSWORD)
+    port = create(3, 2, "--password", PASSWORD)
     home, key = ctl.directory / str(port + 1), send(port, "CLUSTER KEY")
     conf, settings = (home / "node.conf").read_text(), (home / "nodes.conf.settings").read_text()
     ctl("rotate-password", "--new-password-file", "-", "--quiet-for", "0", "--yes", typed="present")
-    theirs = ctl.directory / str(port) / "nodes.conf.settings"
-    wait_until(lambda: key not in theirs.read_text(), "the key is retired")
+    theirs = [*ctl.directory.glob("*/nodes.conf.settings")]
+    wait_until(lambda: not any(key in each.read_text() for each in theirs), "the key is retired")
     ctl("stop", str(port + 1))
     (home / "nodes.conf.settings").write_text(settings)
     if not has_former_key:
@@ -96,6 +96,17 @@ def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(
     assert b"Put such a password into its configuration" in ended.stdout
     assert b"Server initialized" not in ended.stdout
 
+    if has_former_key:  # alone it cannot tell, but it must not keep the others from starting
+        ctl("stop")
+        with subprocess.Popen([*OWN_SERVER, home / "node.conf"], stdout=subprocess.DEVNULL) as stale:
+            try:
+                wait_until(lambda: send(port + 1, "PING"), "it runs", not_yet=RedisError)
+                ctl("start", str(port), "--timeout", "0.1", status=None)
+                with Redis(port=port, password="present") as healthy:
+                    wait_until(healthy.ping, "a healthy node starts beside it", not_yet=RedisError)
+            finally:
+                stale.kill()
+
     (home / "node.conf").write_text(conf.replace(PASSWORD, "present"))
     ctl("start")
     ctl("check", "--fail-on", "error")
@@ -106,6 +117,7 @@ def test_a_new_cluster_has_the_users_of_all_its_nodes(ctl: Any, start: Start) ->
     ctl("create", *(f"127.0.0.1:{port}" for port in ports), "--replicas=0", "--password", PASSWORD, "--yes")
     send(ports[0], "ACL SETUSER later")
     assert [send(port, "ACL USERS") for port in ports] == [["default", "later", "of-0", "of-1", "of-2"]] * 3
+    assert {entry[3] for entry in send(ports[0], "CLUSTER SHARED")[5]} >= {"of-0", "of-1", "of-2"}
 
 
 def test_deleted_users_make_no_later_change_larger(create: Create) -> None:
