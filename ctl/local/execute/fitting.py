@@ -34,7 +34,7 @@ _OWN_WAIVER = f"{BUS_PROTECTION} no\n"
 
 
 def fit_files(confs: Iterable[Path], server: Sequence[str]) -> None:
-    """Gives Redis a `no` above the file's heading, and takes it back for Shoal. A `yes` always stays.
+    """For the bus, gives Redis a `no` above the heading, and takes it back for Shoal. A `yes` always stays.
 
     The node itself reports a file that cannot be read, or that could not be changed.
     """
