@@ -49,11 +49,8 @@ _SHAPES = {
 _WITHOUT_REPLICAS = {Theme.TRANSITIONS: ((1, 0, 2), (3, 0, 0)), Theme.HANDOVERS: ((2, 0, 1), (3, 0, 0))}
 
 
-def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> DurableCluster:
-    """Without `records`, no shard has a record, and some seeds lose writes.
-
-    Raises InvariantError. Any exception carries the seed and the end of the trace as notes.
-    """
+def play(seed: int, theme: Theme | None = None) -> DurableCluster:
+    """Raises InvariantError. Any exception carries the seed and the end of the trace as notes."""
     rng, theme = Random(seed), theme or list(Theme)[seed % len(Theme)]
     shards, replicas, witnesses = shape = rng.choice(_SHAPES.get(theme, _ONE_SHARD))
     settings = Settings(
@@ -63,7 +60,7 @@ def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> Dura
         require_full_coverage=rng.random() < 0.5,
         forget_ttl_ms=2_000,
     )
-    if records and (other := Random(f"default {seed}")).random() < DEFAULT_SHARE:
+    if (other := Random(f"default {seed}")).random() < DEFAULT_SHARE:
         if theme in _WITHOUT_REPLICAS and other.random() < 0.3:
             shards, replicas, witnesses = shape = other.choice(_WITHOUT_REPLICAS[theme])
         if replicas > 1 or theme not in (Theme.DISKS, Theme.RESTARTS):  # these may damage an only copy
@@ -71,9 +68,8 @@ def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> Dura
     cluster = DurableCluster(seed, shards * (1 + replicas) + witnesses, settings, CLOCK_SPREAD_MS)
     cluster.client_pause_ms, cluster.has_readers = rng.choice((60, 200, 400)), rng.random() < 0.7
     for machine in cluster.machines:
-        machine.keeps_records, machine.resumes_stream = records, rng.random() < 0.3
-    if records:
-        cluster.configure(_without_failover(seed, len(cluster.nodes)), replica_no_failover=True)
+        machine.resumes_stream = rng.random() < 0.3
+    cluster.configure(_without_failover(seed, len(cluster.nodes)), replica_no_failover=True)
     try:
         chaos = DurableChaos(cluster, rng, theme, replicas)
         cluster.form(replicas, witnesses=witnesses, voters=chaos.voters)
@@ -83,7 +79,7 @@ def play(seed: int, theme: Theme | None = None, *, records: bool = True) -> Dura
     except Exception as error:
         error.add_note("\n".join(list(cluster.trace)[-NOTED_LINES:]))
         error.add_note(f"shape {shape}, minimum {settings.minimum_copies}, first voters {chaos.voters}")
-        error.add_note(f"again with gossip.testing.durable.chaos.play({seed}, {theme}, records={records})")
+        error.add_note(f"again with gossip.testing.durable.chaos.play({seed}, {theme})")
         raise
     return cluster
 
@@ -339,12 +335,9 @@ class DurableChaos(Chaos):
         """End the records under faults, and let them begin again under more."""
         cluster, ledger = self._cluster, self._cluster.ledger
         way = self._rng.choice(("voters", "degrade"))
-        # The rules for shards without a record are safe if every replica must acknowledge.
-        is_strict = self._wanted == self._replicas and way != "degrade"
 
         def switch(*, on: bool) -> None:
             if not on:
-                ledger.trusts_unrecorded = is_strict and cluster[1].settings.minimum_copies > 1
                 ledger.give_up_records()
             if way == "voters":
                 self._change_voters(None if on else [])

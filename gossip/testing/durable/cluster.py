@@ -209,7 +209,7 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
         self.is_recovering = False
 
     def _problems(self, since_ms: int) -> Iterator[str]:
-        ledger, is_supported = self.ledger, all(each.keeps_records for each in self.machines)
+        ledger = self.ledger
         written = {slot for slot in SLOTS if ledger.written_ms.get(slot, 0) > since_ms}
         writers = set(map(self.owner, written))
         for slot in SLOTS:
@@ -230,6 +230,6 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
             if not (primary.myself or life.host.is_linked):
                 yield f"{number} has no stream"
             leader = self.life_of(primary.node_id) or life
-            is_due = is_supported and core.state.has_named_voters and leader.core.settings.minimum_copies > 0
+            is_due = core.state.has_named_voters and leader.core.settings.minimum_copies > 0
             if core.is_in_sync != is_due:
                 yield f"{number} is not in sync" if is_due else f"{number} still has a record"

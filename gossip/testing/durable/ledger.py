@@ -25,10 +25,9 @@ class Operation(NamedTuple):
 
 
 class Ledger:
-    """Shards without a record promise nothing of reads. Their writes count if `trusts_unrecorded`."""
+    """A shard without a record is a cache, and its replies promise nothing."""
 
     def __init__(self) -> None:
-        self.trusts_unrecorded = True
         self.expects_records = True
         self.written_ms: dict[int, int] = {}  # by slot: when the last confirmed write ran
         self.read_ms: dict[int, int] = {}
@@ -53,15 +52,14 @@ class Ledger:
         if missing := known & ~value & self._shown[slot]:
             raise InvariantError(f"{node} lacks {missing.bit_count()} writes of slot {slot} that were read")
         (self.written_ms if is_write else self.read_ms)[slot] = ran_ms
-        if (is_recorded and self.expects_records) or (is_write and self.trusts_unrecorded):
+        if is_recorded and self.expects_records:
             (self._confirmed if is_write else self._shown)[slot] |= value
 
     def give_up_records(self) -> None:
         """The operator ends the records, and with them their guarantees."""
         self.expects_records = False
         self._shown.clear()
-        if not self.trusts_unrecorded:
-            self._confirmed.clear()
+        self._confirmed.clear()
 
     def disk_lost(self, before: Mapping[int, int], after: Mapping[int, int]) -> None:
         """Unconfirmed data that was read may have had only this copy. Confirmed writes get no such excuse."""

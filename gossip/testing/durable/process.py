@@ -52,8 +52,8 @@ class DurableLife(Life):
     def _load_data(self) -> DataHost:
         return DataHost(self.cluster.agenda, self.cluster.new_history, self._machine)
 
-    def _durable_host(self) -> DurableHost | None:
-        return self.host if self._machine.keeps_records else None
+    def _durable_host(self) -> DurableHost:
+        return self.host
 
     def _start_over(self) -> None:
         """In a new role, nothing counts as confirmed."""

@@ -39,7 +39,6 @@ class FileVersion(NamedTuple):
 class Machine:
     """What outlasts a process: all `versions` of its files since the last full sync, and its traits."""
 
-    keeps_records: bool = True
     syncs_always: bool = True
     resumes_stream: bool = False  # whether a restart keeps the replication id and offset
     fsync_ms: int = 0

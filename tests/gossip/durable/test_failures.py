@@ -29,13 +29,10 @@ def formed(
     voters: tuple[int, ...] = (1, 2, 3),
     *,
     shards: int = 1,
-    records: bool = True,
     may_shrink: bool = False,
 ) -> DurableCluster:
     settings = Settings(node_timeout_ms=TIMEOUT_MS, must_acknowledge=1, may_shrink=may_shrink)
     cluster = DurableCluster(1, shards * (1 + replicas) + witnesses, settings)
-    for machine in cluster.machines:
-        machine.keeps_records = records
     cluster.form(replicas, witnesses=witnesses, voters=voters)
     cluster.recover()
     return cluster
@@ -64,8 +61,8 @@ def test_a_shard_writes_through_the_death_of_each_node() -> None:
 # losses
 
 
-def forgotten_replica_returns(*, records: bool) -> None:
-    cluster = formed(2, 2, (2, 4, 5), records=records)
+def test_nothing_is_lost_when_a_forgotten_replica_returns() -> None:
+    cluster = formed(2, 2, (2, 4, 5))
     cluster.crash(3)
     cluster.forget(3)
     cluster.start(3)
@@ -77,8 +74,8 @@ def forgotten_replica_returns(*, records: bool) -> None:
     cluster.advance(1_000)
 
 
-def current_replica_leaves(*, records: bool) -> None:
-    cluster = formed(records=records)
+def test_nothing_is_lost_when_the_current_replica_leaves() -> None:
+    cluster = formed()
     fall_behind(cluster, 3)
     assert cluster.order(2, "leave", Core.replicate_no_one)
     cluster.advance(600)
@@ -87,8 +84,8 @@ def current_replica_leaves(*, records: bool) -> None:
     cluster.recover()
 
 
-def minimum_rises_while_a_replica_lags(*, records: bool) -> None:
-    cluster = formed(2, 2, (3, 4, 5), records=records)
+def test_nothing_is_lost_when_the_minimum_rises_while_a_replica_lags() -> None:
+    cluster = formed(2, 2, (3, 4, 5))
     fall_behind(cluster, 3)
     cluster.configure([1, 2, 3], must_acknowledge=2)
     cluster.crash(1)
@@ -97,8 +94,8 @@ def minimum_rises_while_a_replica_lags(*, records: bool) -> None:
     cluster.recover()
 
 
-def spare_without_the_directive_is_cut_off(*, records: bool) -> None:
-    cluster = formed(1, 1, records=records)
+def test_nothing_is_lost_when_a_spare_without_the_directive_is_cut_off() -> None:
+    cluster = formed(1, 1)
     cluster.configure([3], must_acknowledge=0)
     assert cluster.replicate(3, 1)
     assert cluster.try_failover(3)
@@ -109,8 +106,8 @@ def spare_without_the_directive_is_cut_off(*, records: bool) -> None:
     cluster.recover()
 
 
-def primary_restarts_with_a_short_aof(*, records: bool) -> None:
-    cluster = formed(records=records)
+def test_nothing_is_lost_when_the_primary_restarts_with_a_short_aof() -> None:
+    cluster = formed()
     cluster.advance(1_000)
     for number in (1, 2, 3):
         cluster.crash(number)
@@ -118,26 +115,9 @@ def primary_restarts_with_a_short_aof(*, records: bool) -> None:
     cluster.recover()
 
 
-@pytest.mark.parametrize(
-    "scenario",
-    [
-        forgotten_replica_returns,
-        current_replica_leaves,
-        minimum_rises_while_a_replica_lags,
-        spare_without_the_directive_is_cut_off,
-        primary_restarts_with_a_short_aof,
-    ],
-)
-def test_only_a_record_prevents_the_loss(scenario: Callable[..., None]) -> None:
-    scenario(records=True)
-    with pytest.raises(InvariantError, match=r"without \d+ confirmed writes"):
-        scenario(records=False)
-
-
 @pytest.mark.parametrize("restarts", [False, True])
-@pytest.mark.parametrize("records", [True, False])
-def test_a_lagging_replica_does_not_follow_two_dead_primaries(records: bool, restarts: bool) -> None:
-    cluster = formed(2, 2, (3, 4, 5), records=records)
+def test_a_lagging_replica_does_not_follow_two_dead_primaries(restarts: bool) -> None:
+    cluster = formed(2, 2, (3, 4, 5))
     fall_behind(cluster, 3)
     cluster.crash(1)
     assert cluster.advance_until(lambda: cluster.owner() == 2, 1_000)

@@ -30,11 +30,6 @@ def test_a_seed_has_a_replica_stand_in_and_hand_back() -> None:
     assert decisions["shard taken back"]
 
 
-def test_a_seed_finds_a_loss_without_records() -> None:
-    with pytest.raises(InvariantError, match="confirmed writes"):
-        play(7, Theme.RESTARTS, records=False)
-
-
 def test_a_lost_disk_during_a_change_of_voters_needs_no_force() -> None:
     counts = voter_chaos.play(312, records=True).counts
     assert (counts["lost disks"], counts["forced failovers after a lost disk"]) == (1, 0)
