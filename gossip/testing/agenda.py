@@ -12,9 +12,9 @@ class Agenda:
     def __init__(self, now_ms: int) -> None:
         self.now_ms = now_ms
         self._heap: list[int] = []  # the keys of `_due`
-        self._due: dict[int, list[Callable[[], None]]] = {}
+        self._due: dict[int, list[Callable[[], object]]] = {}
 
-    def at(self, due_ms: int, action: Callable[[], None]) -> None:
+    def at(self, due_ms: int, action: Callable[[], object]) -> None:
         due_ms = max(due_ms, self.now_ms)
         actions = self._due.get(due_ms)
         if actions is None:
@@ -23,7 +23,7 @@ class Agenda:
         else:
             actions.append(action)
 
-    def after(self, delay_ms: int, action: Callable[[], None]) -> None:
+    def after(self, delay_ms: int, action: Callable[[], object]) -> None:
         self.at(self.now_ms + delay_ms, action)
 
     def run_until(self, end_ms: int) -> None:

@@ -152,6 +152,14 @@ class Network:
     def connected(self, one: int, other: int) -> bool:
         return self.reachable(one, other) and self.reachable(other, one)
 
+    def post(self, sender: int, receiver: int, port: int, action: Callable[[], None]) -> None:
+        """Run the action after a segment's delay, unless the way is blocked then. It needs no connection."""
+        self._agenda.after(self._delay_ms(), partial(self._arrive_or_vanish, sender, receiver, port, action))
+
+    def _arrive_or_vanish(self, sender: int, receiver: int, port: int, action: Callable[[], None]) -> None:
+        if self.reachable(sender, receiver) and (sender, receiver, port) not in self._cuts:
+            action()
+
     # --- processes -----------------------------------------------------------------------------------------
 
     def place(self, address: Address, machine: int) -> None:

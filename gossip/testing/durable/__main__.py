@@ -42,20 +42,26 @@ def main(args: list[str]) -> bool:
     parser.add_argument(
         "--theme", nargs="+", choices=[each.value for each in Theme], help="only these; rules may be idle"
     )
+    parser.add_argument(
+        "--default",
+        action="store_true",
+        help="only the default mode, mostly with several shards; rules may be idle",
+    )
     options = parser.parse_args(args)
     themes = list(map(Theme, options.theme or Theme))
     totals = Counter({"failed": 0})
     for seed in range(options.first, options.end):
         theme = themes[seed % len(themes)]
         try:
-            cluster = play(seed, theme)
+            cluster = play(seed, theme, is_default=options.default)
             totals.update(cluster.counts + cluster.decisions(), passed=1)
+            totals["seeds with transactions"] += bool(cluster.counts["transactions"])
         except Exception as error:  # noqa: BLE001 - a crash fails its seed, and the others go on
             totals["failed"] += 1
             print(f"seed {seed} ({theme.value}): {error!r}", flush=True)
     for name, count in sorted(totals.items()):
         print(f"{count:7} {name}")
-    idle = [] if options.theme else [rule for rule in RULES if not totals[rule]]
+    idle = [] if options.theme or options.default else [rule for rule in RULES if not totals[rule]]
     if idle:
         print(f"These rules never decided anything: {', '.join(idle)}")
     return bool(totals["failed"] or idle)

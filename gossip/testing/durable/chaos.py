@@ -47,12 +47,26 @@ _SHAPES = {
 }
 """Shards, replicas of each, and nodes without data."""
 _WITHOUT_REPLICAS = {Theme.TRANSITIONS: ((1, 0, 2), (3, 0, 0)), Theme.HANDOVERS: ((2, 0, 1), (3, 0, 0))}
+_SIX_NODES = (3, 1, 0)
+_DEFAULT_SHAPES = {
+    Theme.DISKS: ((1, 2, 0), (1, 2, 1)),
+    Theme.RESTARTS: (_SIX_NODES, _SIX_NODES, (3, 0, 0), (2, 2, 0)),
+    Theme.MEMBERS: ((2, 1, 1), (2, 2, 0), (1, 2, 1)),
+    Theme.SETTINGS: (_SIX_NODES, (2, 1, 0), (1, 2, 1)),
+    Theme.TRANSITIONS: (_SIX_NODES, (2, 1, 0), (3, 0, 0), (1, 2, 0)),
+    Theme.HANDOVERS: (_SIX_NODES, _SIX_NODES, (2, 1, 0), (3, 0, 0)),
+}
+"""A disk that loses what is below the floor can split a transaction, so that theme has only one shard."""
 
 
-def play(seed: int, theme: Theme | None = None) -> DurableCluster:
-    """Raises InvariantError. Any exception carries the seed and the end of the trace as notes."""
+def play(seed: int, theme: Theme | None = None, *, is_default: bool = False) -> DurableCluster:
+    """With `is_default`, the cluster starts in the default mode, and usually has several shards.
+
+    Raises InvariantError. Any exception carries the seed and the end of the trace as notes.
+    """
     rng, theme = Random(seed), theme or list(Theme)[seed % len(Theme)]
-    shards, replicas, witnesses = shape = rng.choice(_SHAPES.get(theme, _ONE_SHARD))
+    shapes = _DEFAULT_SHAPES[theme] if is_default else _SHAPES.get(theme, _ONE_SHARD)
+    shards, replicas, witnesses = shape = rng.choice(shapes)
     settings = Settings(
         node_timeout_ms=NODE_TIMEOUT_MS,
         must_acknowledge=rng.choice((1, 1, 1, min(replicas, 2))),
@@ -60,7 +74,9 @@ def play(seed: int, theme: Theme | None = None) -> DurableCluster:
         require_full_coverage=rng.random() < 0.5,
         forget_ttl_ms=2_000,
     )
-    if (other := Random(f"default {seed}")).random() < DEFAULT_SHARE:
+    if is_default:
+        settings = settings.replace(is_durable=True, must_acknowledge=0, may_shrink=False)
+    elif (other := Random(f"default {seed}")).random() < DEFAULT_SHARE:
         if theme in _WITHOUT_REPLICAS and other.random() < 0.3:
             shards, replicas, witnesses = shape = other.choice(_WITHOUT_REPLICAS[theme])
         if replicas > 1 or theme not in (Theme.DISKS, Theme.RESTARTS):  # these may damage an only copy
@@ -71,15 +87,17 @@ def play(seed: int, theme: Theme | None = None) -> DurableCluster:
         machine.resumes_stream = rng.random() < 0.3
     cluster.configure(_without_failover(seed, len(cluster.nodes)), replica_no_failover=True)
     try:
-        chaos = DurableChaos(cluster, rng, theme, replicas)
+        chaos = DurableChaos(cluster, rng, theme, shards, replicas)
         cluster.form(replicas, witnesses=witnesses, voters=chaos.voters)
         cluster.recover()
+        if shards > 1:
+            cluster.start_transactions()
         for _ in range(ROUNDS):
             chaos.play_round()
     except Exception as error:
         error.add_note("\n".join(list(cluster.trace)[-NOTED_LINES:]))
         error.add_note(f"shape {shape}, minimum {settings.minimum_copies}, first voters {chaos.voters}")
-        error.add_note(f"again with gossip.testing.durable.chaos.play({seed}, {theme})")
+        error.add_note(f"again with gossip.testing.durable.chaos.play({seed}, {theme}, {is_default=})")
         raise
     return cluster
 
@@ -94,15 +112,19 @@ def _without_failover(seed: int, node_count: int) -> list[int]:
 class DurableChaos(Chaos):
     _cluster: DurableCluster
 
-    def __init__(self, cluster: DurableCluster, rng: Random, theme: Theme, replicas: int) -> None:
+    def __init__(
+        self, cluster: DurableCluster, rng: Random, theme: Theme, shards: int, replicas: int
+    ) -> None:
         super().__init__(cluster, rng, NODE_TIMEOUT_MS, moves=False)
         self._theme = theme
-        self._replicas = replicas
+        self._shards, self._replicas = shards, replicas
         self._numbers = [node.number for node in cluster.nodes]
         self._wanted = cluster[1].settings.must_acknowledge or (replicas + 1) // 2
         self.voters = self._some_voters()
         self._faults += [self._lag, self._lag, self._slow_disk, self._cut, self._cut, self._power_cut]
         self._faults += [self._fail_primary, self._aim] * 3
+        if shards > 1:
+            self._faults += [self._hit_transaction] * 6
         if theme is Theme.SETTINGS:
             self._faults += [self._bump_epoch] * 3
         if theme is Theme.DISKS:
@@ -181,7 +203,20 @@ class DurableChaos(Chaos):
             self._cluster.power_off(number)
             self._cluster.start(number)
 
+    def _transact(self) -> list[int]:
+        """Take a transaction to any of its steps. Returns its nodes."""
+        numbers = self._cluster.transact() if self._shards > 1 else []
+        if numbers:
+            self._cluster.advance(self._rng.randint(1, 20))
+        return numbers
+
+    def _hit_transaction(self) -> None:
+        numbers = self._transact()
+        for number in self._rng.sample(numbers, min(len(numbers), self._rng.randint(1, 2))):
+            self._hit(number)
+
     def _fail_primary(self) -> None:
+        self._transact()
         self._hit(self._cluster.owner(self._rng.choice(SLOTS)))
 
     def _hit(self, number: int) -> None:
@@ -217,9 +252,10 @@ class DurableChaos(Chaos):
 
     def _restart(self) -> None:
         """Cut all power. Then either one AOF is short, or one node stays off, which must not stop writes."""
-        cluster, victim = self._cluster, self._rng.randint(1, self._replicas + 1)
+        cluster, victim = self._cluster, self._rng.randint(1, self._shards * (self._replicas + 1))
         cluster.machine(self._rng.choice(self._numbers)).fsync_ms = self._rng.choice((0, 30, 300))
         cluster.advance(self._rng.randint(1, NODE_TIMEOUT_MS))
+        self._transact()
         for number in list(cluster.lives):
             cluster.power_off(number)
         if self._replicas > self._wanted and self._rng.random() < 0.4:
@@ -228,7 +264,8 @@ class DurableChaos(Chaos):
             if not (cluster.writes_within(5 * NODE_TIMEOUT_MS) or victim in self._awaited().values()):
                 raise InvariantError(f"stuck while only {victim} is off")
         else:
-            cluster.truncate(victim)
+            if self._replicas > 1 or cluster[victim].settings.must_acknowledge:  # else maybe an only copy
+                cluster.truncate(victim)
             for number in self._rng.sample(self._numbers, len(self._numbers)):
                 cluster.start(number)
                 cluster.advance(self._rng.randint(0, 50))
@@ -262,7 +299,7 @@ class DurableChaos(Chaos):
     def _change_minimum(self) -> None:
         rng = self._rng
         numbers = rng.choice((self._numbers, self._numbers, rng.sample(self._numbers, 2)))
-        count = rng.randint(not self._cluster[1].settings.is_durable, 2)
+        count = rng.randint(not self._cluster[1].settings.is_durable, min(self._replicas, 2))
         self._cluster.configure(numbers, must_acknowledge=count, may_shrink=rng.random() < 0.3)
 
     def _change_members(self) -> None:
@@ -355,6 +392,7 @@ class DurableChaos(Chaos):
     def _reshard(self) -> None:
         """Begin while all nodes are healthy, because few moves get as far as the grant otherwise."""
         for _ in range(self._rng.randint(1, 4)):
+            self._transact()
             self._move_slot()
             self._cluster.advance(self._rng.randint(20, 150))
         self._disturb(self._move_slot)

@@ -5,22 +5,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from random import Random
 
 from gossip.core import Core
 from gossip.effects import Send
 from gossip.messages import RecordMessage, RecordStep
 from gossip.settings import Settings
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.testing.checkers import InvariantError, unsettled
 from gossip.testing.cluster import BUS_PORT, PORT, Cluster, Life, SimNode
 from gossip.testing.durable.ledger import Ledger
 from gossip.testing.durable.process import DurableLife
-from gossip.testing.durable.storage import FileVersion, Machine
+from gossip.testing.durable.storage import FileVersion, Machine, Part
+from gossip.testing.durable.transactions import PREPARED_MS, Participant, Transaction
 from gossip.testing.voter_checkers import CheckedCluster
 
 SLOTS = range(1_000, SLOT_COUNT, SLOT_COUNT // 6)
 """The slots that clients use."""
 RECOVERY_MS = 20_000
+RESOLVE_MS = 250
 
 
 class ReplicatingCluster(Cluster):
@@ -76,9 +79,17 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
     def __init__(self, seed: int, node_count: int, settings: Settings, clock_spread_ms: int = 0) -> None:
         self.client_pause_ms = 150  # at most
         self.has_readers = True
+        self.lost_link_share = 0.2  # of the transactions
         self.is_recovering = False
         self.on_proposal: Callable[[int, int], None] | None = None
+        self.participants: dict[int, Participant] = {}
+        self._transaction_rng = Random(f"transactions {seed}")
         super().__init__(seed, node_count, settings, clock_spread_ms)
+
+    def _new_life(self, node: SimNode) -> Life:
+        life = super()._new_life(node)
+        self.participants[node.number] = Participant(self.lives[node.number], self.participants, self.counts)
+        return life
 
     def owner(self, slot: int = SLOTS[0]) -> int:
         """The node with the latest claim to the slot; 0 if no running node claims it."""
@@ -166,6 +177,37 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
             if slots := [slot for slot in SLOTS if slot in life.core.state.me.slots]:
                 life.serve(slots if self.has_readers else [], self.rng.choice(slots))
 
+    def start_transactions(self) -> None:
+        """From now on, clients send transactions across shards, except during `recover`."""
+        self.agenda.after(RESOLVE_MS, self.start_transactions)
+        self.agenda.after(self._transaction_rng.randrange(RESOLVE_MS), self.transact)
+        for life in self.running():
+            if life.host.data.parts or life.host.data.marks:
+                self.participants[life.node.number].resolve()
+
+    def transact(self, home: DurableLife | None = None) -> list[int]:
+        """Begin one at `home` or any node, with the owners that it knows. Returns all nodes involved."""
+        rng = self._transaction_rng
+        if self.is_recovering or not (running := self.running()):
+            return []
+        home, slots = home or rng.choice(running), dict[str, tuple[int, int]]()
+        for slot in rng.sample(SLOTS, 4):
+            for member, _ in home.core.state.owners_of(SlotSet([slot])):
+                if life := self.life_of(member.node_id):
+                    slots[member.shard_id] = life.node.number, slot
+        owners = {self.participants[number]: slot for number, slot in slots.values()}
+        if len(slots) < 2 or {owner.shard for owner in owners} != slots.keys():
+            return []
+        self.counts["transactions"] += 1
+        name, numbers = self.counts["transactions"], [number for number, _ in slots.values()]
+        self.note(f"{home.node.number} begins transaction {name} in {sorted(slots.values())}")
+        is_recorded = all((record := self.core(at).record) and record.is_active for at in numbers)
+        bits = self.ledger.begin(owners.values(), is_recorded=is_recorded)
+        parts = {owner: Part(name, frozenset(slots), slot, bits[slot]) for owner, slot in owners.items()}
+        lease_ms = rng.randint(1, 10) if rng.random() < self.lost_link_share else PREPARED_MS
+        Transaction(home, parts, lease_ms, self.counts)
+        return [home.node.number, *numbers]
+
     def _check_winner(self, life: Life) -> None:
         self.counts["elections with a record" if life.core.record else "elections without a record"] += 1
 
@@ -207,6 +249,7 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
             repair()
             self.advance(100)
         self.is_recovering = False
+        self.ledger.check_whole({at: self.lives[self.owner(at)].host.data.values.get(at, 0) for at in SLOTS})
 
     def _problems(self, since_ms: int) -> Iterator[str]:
         ledger = self.ledger
@@ -227,6 +270,10 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
                 yield f"{number} has keys of another shard's slot"
             if primary is None or not primary.slots:
                 continue
+            if life.reserved or life.host.data.parts:
+                yield f"{number} has reserved slots"
+            if life.host.data.marks:
+                yield f"{number} has not forgotten its marks"
             if not (primary.myself or life.host.is_linked):
                 yield f"{number} has no stream"
             leader = self.life_of(primary.node_id) or life

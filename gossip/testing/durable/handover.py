@@ -71,6 +71,10 @@ class Handover:
         offset = source.change(source.host.data._replace(leaving=frozenset(self._slots)))
         if not (yield from self._wait(lambda: source.confirmed_offset >= offset and self._are_connected())):
             return
+        if source.is_reserved(self._slot) and not (
+            yield from self._wait(lambda: not source.is_reserved(self._slot))
+        ):
+            return
         source.closed[self._slot] = False
         self._run(self._target, self._import(source.host.data.values.get(self._slot, 0)))
         if (yield from self._wait(lambda: self._is_requested and self._are_connected())):

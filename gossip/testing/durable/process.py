@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip.durable.lease import RENEW_BEFORE_MS
@@ -19,10 +20,11 @@ from gossip.effects import (
 )
 from gossip.records import DurableHost
 from gossip.slots import SlotSet
+from gossip.testing.checkers import InvariantError
 from gossip.testing.cluster import Cluster, Life, SimNode
 from gossip.testing.durable.ledger import Ledger, Operation
 from gossip.testing.durable.replication import Replication
-from gossip.testing.durable.storage import Data, DataHost, Machine
+from gossip.testing.durable.storage import Data, DataHost, Machine, Part
 
 REPLY_TIMEOUT_MS = 3_000
 HELD_READ_MS = 300
@@ -34,17 +36,29 @@ class _HeldReply(NamedTuple):
     synced_ms: int
 
 
+class _Waiter(NamedTuple):
+    action: Callable[[], None]
+    offset: int
+    synced_ms: int
+    wants_floor: bool
+
+
 class DurableLife(Life):
-    """`closed` has the slots that a handover has paused, each with whether reads wait too."""
+    """`closed` has the slots that a handover has paused, each with whether reads wait too.
+
+    `reserved` has the slot of each transaction that may still prepare here.
+    """
 
     host: DataHost
 
     def __init__(self, cluster: Cluster, node: SimNode, machines: list[Machine], ledger: Ledger) -> None:
         self._machine = machines[node.number - 1]
-        self._ledger = ledger
+        self.ledger = ledger
         super().__init__(cluster, node)
         self.replication = Replication(self, self.host, machines, self._release)
         self._has_news = False
+        self.reserved: dict[int, int] = {}
+        self.on_role_change = [self.reserved.clear, self.host.linked.clear, self.host.awaited.clear]
         self._start_over()
         if slots := SlotSet(filter(self.host.count_keys_in_slot, self.host.data.values)):
             self.core.adopt_keys(slots, self.now_ms)
@@ -61,6 +75,7 @@ class DurableLife(Life):
         self.closed: dict[int, bool] = {}
         self._changed: dict[int, int] = {}
         self._held: list[_HeldReply] = []
+        self._waiters: list[_Waiter] = []
         self._synced_ms = 0
         self.host.is_pending = False
 
@@ -79,6 +94,9 @@ class DurableLife(Life):
 
     def _perform(self, effect: Effect) -> None:
         super()._perform(effect)
+        if isinstance(effect, FollowPrimary | BecomePrimary):
+            for callback in self.on_role_change:
+                callback()
         match effect:
             case RoutesChanged() | CommitRuleChanged():
                 self._has_news = True
@@ -133,21 +151,49 @@ class DurableLife(Life):
         if self._synced_ms > self.cluster.agenda.now_ms:
             self.replication.at(self._synced_ms, self._release)
 
+    def when_lasting(self, action: Callable[[], None], *, wants_floor: bool = False) -> None:
+        """Run the action once all changes so far are confirmed or, with `wants_floor`, below the floor."""
+        self._waiters.append(_Waiter(action, self.host.offset(), self._synced_ms, wants_floor))
+        self._release()
+
+    @property
+    def _needed(self) -> int:
+        rule = self.core.commit_rule
+        return self.core.settings.confirming_replicas if rule.in_sync is None else rule.needed
+
+    @property
+    def has_replicas(self) -> bool:
+        """Whether it has as many as a write needs."""
+        return len(self.host.acks) >= self._needed
+
+    def accepts_write(self, slot: int) -> bool:
+        core = self.core
+        is_closed = slot in self.closed or slot in core.closed_slots or self.host.holds_writes
+        return core.ok and slot in core.state.me.slots and not is_closed and self.has_replicas
+
+    def is_reserved(self, slot: int) -> bool:
+        parts = self.host.data.parts
+        return slot in self.reserved.values() or bool(parts and any(slot == at.slot for at in parts.values()))
+
+    def run_part(self, part: Part, data: Data) -> None:
+        """Add the part's write to `data`, which has its mark, and make that one change."""
+        slot, value = part.slot, data.values.get(part.slot, 0)
+        if slot not in self.core.state.me.slots:
+            self.change(data)
+        elif value & part.bit and self.ledger.is_committed(slot, part.bit):
+            raise InvariantError(f"{self.node.number} runs a part in slot {slot} twice")
+        else:
+            self.change(data._replace(values={**data.values, slot: value | part.bit}), slot)
+
     def serve(self, slots: list[int], written: int | None) -> None:
         """Read these slots, and then write to one, as far as this node accepts that."""
-        core, host, rule = self.core, self.host, self.core.commit_rule
+        core, rule = self.core, self.core.commit_rule
         if not core.ok:
             return
         for slot in slots if rule.in_sync is not None else ():
-            if not (self.closed.get(slot) or slot in core.closed_slots):
+            if not (self.closed.get(slot) or slot in core.closed_slots or self.is_reserved(slot)):
                 self._run(slot, is_write=False)
-        needed = core.settings.confirming_replicas if rule.in_sync is None else rule.needed
-        if written is not None and not (
-            written in self.closed
-            or written in core.closed_slots
-            or host.holds_writes
-            or len(host.acks) < needed
-        ):
+        if written is not None and self.accepts_write(written) and not self.is_reserved(written):
             self._run(written, is_write=True)
         self._release()
         if rule.in_sync is not None and rule.lease_until_ms < self.now_ms + RENEW_BEFORE_MS:
@@ -156,7 +202,7 @@ class DurableLife(Life):
 
     def _run(self, slot: int, *, is_write: bool) -> None:
         data, now_ms = self.host.data, self.cluster.agenda.now_ms
-        operation = self._ledger.run(
+        operation = self.ledger.run(
             self.node.number, slot, data.values.get(slot, 0), now_ms, is_write=is_write
         )
         if is_write:
@@ -165,8 +211,7 @@ class DurableLife(Life):
         self._held.append(_HeldReply(operation, self._changed.get(slot, self._start_offset), self._synced_ms))
 
     def _acknowledged_offset(self) -> int:
-        rule, acks = self.core.commit_rule, self.host.acks
-        needed = self.core.settings.confirming_replicas if rule.in_sync is None else rule.needed
+        rule, acks, needed = self.core.commit_rule, self.host.acks, self._needed
         counted = [acks.get(node, -1) for node in (acks if rule.in_sync is None else rule.in_sync)]
         if len(counted) < needed:
             return -1
@@ -190,9 +235,23 @@ class DurableLife(Life):
             is_leased = not is_recorded or operation.ran_ms + self.node.clock_offset_ms < rule.lease_until_ms
             if is_safe and is_leased and synced_ms <= now_ms:
                 self.core.decisions["read below the floor"] += offset > self.confirmed_offset
-                self._ledger.reply(operation, is_recorded=is_recorded)
+                self.ledger.reply(operation, is_recorded=is_recorded)
             else:
                 self._held.append(reply)
                 if not (is_safe or operation.is_write):
                     self.host.read_held_until_ms = now_ms + HELD_READ_MS
+        if self._waiters:
+            self._release_waiters()
         self.host.is_pending = any(each.operation.is_write for each in self._held)
+
+    def _release_waiters(self) -> None:
+        now_ms, floor_offset = self.cluster.agenda.now_ms, self.core.commit_rule.floor_offset
+        waiters, self._waiters = self._waiters, []
+        for waiter in waiters:
+            is_safe = waiter.offset <= max(self.confirmed_offset, floor_offset if waiter.wants_floor else -1)
+            if is_safe and waiter.synced_ms <= now_ms:
+                waiter.action()
+            else:
+                self._waiters.append(waiter)
+                if waiter.wants_floor and not is_safe:
+                    self.host.read_held_until_ms = now_ms + HELD_READ_MS

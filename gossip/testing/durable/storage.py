@@ -19,13 +19,27 @@ SLOW_DISK_MS = 1_000
 LAZY_SYNC_MS = 1_000
 
 
+class Part(NamedTuple):
+    """What the transaction `name` does in one of its `shards`: it sets this bit in the slot's value."""
+
+    name: int
+    shards: frozenset[str]
+    slot: int
+    bit: int
+
+
 class Data(NamedTuple):
-    """What replication copies. `staged` slots are being imported, and `leaving` ones exported."""
+    """What replication copies. `staged` slots are being imported, and `leaving` ones exported.
+
+    `parts` are prepared, and `marks` have run. Both are by name.
+    """
 
     offset: int = 0
     values: Mapping[int, int] = {}
     staged: frozenset[int] = frozenset()
     leaving: frozenset[int] = frozenset()
+    parts: Mapping[int, Part] = {}
+    marks: Mapping[int, Part] = {}
 
 
 class FileVersion(NamedTuple):
@@ -56,7 +70,8 @@ class Machine:
 class DataHost(SimHost):
     """Implements `Host` and `DurableHost`. Its data changes only when a client or the stream changes it.
 
-    `fork` is the previous history, and the offset at which we left it.
+    `fork` is the previous history, and the offset at which we left it. `linked` names the parts that were
+    prepared here in this role, and `awaited` those whose links still have time to decide them.
     """
 
     def __init__(self, agenda: Agenda, new_history: Callable[[], int], machine: Machine) -> None:
@@ -71,6 +86,8 @@ class DataHost(SimHost):
         self.is_dropped = self.is_linked = self.is_pending = False
         self.acks: dict[str, int] = {}
         self.read_held_until_ms = 0
+        self.linked: set[int] = set()
+        self.awaited: set[int] = set()
 
     def offset(self) -> int:
         return self.data.offset
@@ -111,8 +128,11 @@ class DataHost(SimHost):
     def acknowledged(self) -> Mapping[str, int]:
         return dict(self.acks)
 
+    def undecided(self) -> list[Part]:
+        return [part for name, part in self.data.parts.items() if name not in self.awaited]
+
     def has_undecided_parts(self) -> bool:
-        return False
+        return bool(self.undecided())
 
     def has_held_reads(self) -> bool:
         return self.agenda.now_ms < self.read_held_until_ms
