@@ -493,7 +493,8 @@ class Services:
         replies = ClusterReplies(self.config, cluster, host, self._is_loading)
         self.settings = self._share_settings(cluster)
         self.commit = self._make_commit(cluster, self.settings)
-        self.migrations.source.forget_marks = self.commit.resolver.forget_marks
+        self.migrations.transactions.marks = self.commit.table.marks
+        self.migrations.transactions.forget_marks = self.commit.resolver.forget_marks
         self.cluster_access = ClusterAccess(
             self.config, cluster, self.migrations, replies, self._is_loading, self.settings
         )

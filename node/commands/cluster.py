@@ -190,7 +190,10 @@ def getkeysinslot(access: ClusterAccess, client: Client, argv: list[bytes]) -> b
     if keys := client.db.slot_keys(slot, limit):
         return bulks(keys)
     _require_unreserved(access, slot)
-    return access.migrations.key_moves.report_empty(client, slot)
+    migrations = access.migrations
+    return migrations.transactions.hold_report(client, slot) or migrations.key_moves.report_empty(
+        client, slot
+    )
 
 
 def _replicas(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:

@@ -58,6 +58,7 @@ from node.slot_migration.source import MigrationSource
 from node.slot_migration.takeover_recovery import TakeoverRecovery
 from node.slot_migration.target import MigrationTarget
 from node.slot_migration.tracking import ImportTracker
+from node.slot_migration.transactions import Transactions
 from node.tls.contexts import Tls
 
 SLICE_S = 0.002
@@ -121,7 +122,14 @@ class Migrations:
             start=self.start,
         )
         self.recorded = RecordedMoves(context, cluster, slot_pause, self.start)
-        self.source = MigrationSource(
+        self.transactions = Transactions(
+            context,
+            cluster=cluster,
+            reservations=reservations,
+            exported=lambda: self.source.slots,
+            start=self.start,
+        )
+        self.source: MigrationSource = MigrationSource(
             context,
             cluster=cluster,
             peers=peers,
@@ -135,7 +143,7 @@ class Migrations:
             replication=replication,
             start=self.start,
             on_change=self.exported_slots.announce,
-            reservations=reservations,
+            transactions=self.transactions,
         )
         self._admission = ImportAdmission(
             context, primary=replication.primary, aof=aof, is_cleaning_up=lambda: self.target.is_cleaning_up

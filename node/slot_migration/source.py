@@ -22,7 +22,6 @@ from node.cluster.service import Cluster
 from node.config import table as directives
 from node.config.special_kinds import BufferLimit
 from node.context import NodeContext
-from node.dispatch.reservations import Reservations
 from node.observe.info import If, Of
 from node.replication.grace import FAILOVER_MS
 from node.replication.service import Replication
@@ -41,6 +40,7 @@ from node.slot_migration.recorded_moves import UNSETTLED, RecordedMoves
 from node.slot_migration.redis_export import RedisExport
 from node.slot_migration.slot_pause import SlotPause
 from node.slot_migration.snapshotter import Snapshotter
+from node.slot_migration.transactions import UNDECIDED, Transactions
 
 
 def _begin(slots: SlotSet, target: str, core: Core, now_ms: int) -> None:
@@ -69,7 +69,7 @@ class MigrationSource:
         replication: Replication,
         start: Callable[[Callable[[], Awaitable[None]]], None],
         on_change: Callable[[], None],
-        reservations: Reservations,
+        transactions: Transactions,
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -85,19 +85,22 @@ class MigrationSource:
         self._replication = replication
         self._start_task = start
         self._on_change = on_change
-        self._reservations = reservations
+        self._transactions = transactions
         self._exports: dict[bytes, Export] = {}
         self._introduced: dict[int, str] = {}  # client id → id of the node on that connection
         self._flushes = FlushWatch(watchers, lambda: self._end_all("Data was flushed"))
         self.peers = peers
         self.snapshotter = snapshotter
         self.stats = context.stats
-        self.forget_marks: Callable[[], Awaitable[None]] | None = None  # see node.proxy.commit
         self.prevent_pause = False  # DEBUG: exports wait before they hold writers back
 
     @property
     def ongoing(self) -> int:
         return len(self._exports)
+
+    @property
+    def slots(self) -> SlotSet:
+        return SlotSet.joined(each.job.slots for each in self._exports.values())
 
     # Orders
 
@@ -307,14 +310,8 @@ class MigrationSource:
             await self._wait_for_transactions(slots)
 
     async def _wait_for_transactions(self, slots: SlotSet) -> None:
-        """A shard without slots may vanish, so no other may need to ask it what it has run."""
-        staying = self._cluster.core.state.me.slots - SlotSet.joined(
-            each.job.slots for each in self._exports.values()
-        )
-        with trio.move_on_after(self.timeout_s()) as waiting:
-            await self._reservations.wait_until_free(slots, None if staying else self.forget_marks)
-        if waiting.cancelled_caught:
-            raise MigrationFailed("A transaction across shards is undecided")
+        if not await self._transactions.let_go(slots):
+            raise MigrationFailed(UNDECIDED)
 
     async def _inform_replicas(self) -> None:
         """In the durable mode, waits until replicas know which slots are leaving. Raises MigrationFailed.

@@ -325,14 +325,14 @@ class KeyMover:
     async def _listed(self, node: Address, slots: Sequence[int]) -> Listed:
         """Some keys of each slot that has any, in each database.
 
-        Even an empty source is asked: a durable one answers only once the keys' deletion is confirmed.
+        Even an empty source is asked: a durable one answers only once the keys' deletion is confirmed. For
+        its last slots, it also waits until other shards have decided the transactions that it has run.
         """
         self._check_lock()
         listed: Listed = {}
         for db in await filled_databases(self._fleet, node) or [0]:
-            replies = await self._fleet.pipeline(
-                node, [("CLUSTER", "GETKEYSINSLOT", slot, LIST_KEYS) for slot in slots], db=db
-            )
+            commands = [("CLUSTER", "GETKEYSINSLOT", slot, LIST_KEYS) for slot in slots]
+            replies = await self._fleet.pipeline(node, commands, timeout_s=CALL_TIMEOUT_S, db=db)
             for slot, reply in zip(slots, replies, strict=True):
                 if isinstance(reply, ReplyError):
                     raise refused(node, f"CLUSTER GETKEYSINSLOT {slot}", reply)
