@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
 from random import Random
-from typing import Protocol
+from typing import Any, Protocol
 
 from gossip.settings import KEEPALIVE_MS
 from gossip.testing.agenda import Agenda
@@ -35,6 +35,8 @@ SYN_RETRY_MS = 1_000
 SYN_TRIES = 6
 
 Address = tuple[str, int]
+type Frame = Any
+"""Bytes on the bus. Other processes may send any immutable value."""
 
 
 class Process(Protocol):
@@ -53,7 +55,7 @@ class Process(Protocol):
 
     def link_closed(self, end: End) -> None: ...
 
-    def received(self, end: End, frame: bytes) -> None: ...
+    def received(self, end: End, frame: Frame) -> None: ...
 
 
 class Phase(Enum):
@@ -196,7 +198,7 @@ class Network:
         self._agenda.after(self._delay_ms(), partial(self._syn, end, address, 1))
         return end
 
-    def send(self, end: End, frame: bytes) -> None:
+    def send(self, end: End, frame: Frame) -> None:
         assert end.phase is Phase.OPEN
         peer = end.peer
         assert peer is not None
@@ -271,7 +273,7 @@ class Network:
             end.phase = Phase.OPEN
             end.process.link_opened(end)
 
-    def _arrive(self, sender: End, receiver: End, frame: bytes) -> None:
+    def _arrive(self, sender: End, receiver: End, frame: Frame) -> None:
         if receiver.phase is Phase.CLOSED:
             # The receiver's kernel knows no such connection (any more), and says so.
             if sender.phase is not Phase.CLOSED:
@@ -279,7 +281,7 @@ class Network:
         else:
             receiver.process.deliver(partial(self._notify_received, receiver, frame))
 
-    def _notify_received(self, receiver: End, frame: bytes) -> None:
+    def _notify_received(self, receiver: End, frame: Frame) -> None:
         if receiver.phase is Phase.OPEN:
             receiver.process.received(receiver, frame)
 

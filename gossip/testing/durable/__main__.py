@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from argparse import ArgumentParser
 from collections import Counter
@@ -68,4 +69,6 @@ def main(args: list[str]) -> bool:
 
 
 if __name__ == "__main__":
+    gc.freeze()
+    gc.set_threshold(500_000)  # a seed's objects live until it ends
     sys.exit(main(sys.argv[1:]))

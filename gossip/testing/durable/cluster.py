@@ -174,7 +174,8 @@ class DurableCluster(CheckedCluster, ReplicatingCluster):
 
     def _serve_clients(self) -> None:
         for life in self.running():
-            if slots := [slot for slot in SLOTS if slot in life.core.state.me.slots]:
+            owned = life.core.state.me.slots
+            if owned and (slots := [slot for slot in SLOTS if slot in owned]):
                 life.serve(slots if self.has_readers else [], self.rng.choice(slots))
 
     def start_transactions(self) -> None:

@@ -9,7 +9,6 @@ ACK          ──▶           once the files have it
 
 from __future__ import annotations
 
-import pickle
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -120,17 +119,16 @@ class Replication:
 
     def _send(self, end: End, frame: _Frame) -> None:
         if end.phase is Phase.OPEN:
-            self._network.send(end, pickle.dumps(frame))
+            self._network.send(end, frame)
 
-    def received(self, end: End, frame: bytes) -> None:
-        message: _Frame = pickle.loads(frame)
+    def received(self, end: End, frame: _Frame) -> None:
         if end is self._uplink:
-            self._from_primary(end, message)
-        elif message.kind == "PSYNC":
-            self._start_sync(end, message)
+            self._from_primary(end, frame)
+        elif frame.kind == "PSYNC":
+            self._start_sync(end, frame)
         elif replica := self._replicas.get(end):
             replica.heard_ms = self._agenda.now_ms
-            self._host.acks[replica.node] = max(self._host.acks[replica.node], message.data.offset)
+            self._host.acks[replica.node] = max(self._host.acks[replica.node], frame.data.offset)
             self._on_ack()
 
     # the primary
@@ -157,8 +155,9 @@ class Replication:
             self._queue(end, _Frame("SNAPSHOT", data=host.data), machine.full_sync_ms)
 
     def propagate(self) -> None:
+        frame = _Frame("STREAM", data=self._host.data)
         for end, replica in self._replicas.items():
-            self._queue(end, _Frame("STREAM", data=self._host.data), replica.machine.lag_ms)
+            self._queue(end, frame, replica.machine.lag_ms)
 
     def _queue(self, end: End, frame: _Frame, delay_ms: int) -> None:
         replica = self._replicas[end]

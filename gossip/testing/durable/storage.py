@@ -181,7 +181,11 @@ class DataHost(SimHost):
         """Bring the files up to date; returns when the node may acknowledge that."""
         machine, last = self.machine, self.machine.versions[-1]
         position = position or last.position
-        if position is not None and position.history == self.stream_id:
+        if (
+            position is not None
+            and position.history == self.stream_id
+            and position.offset != self.data.offset
+        ):
             position = position._replace(offset=self.data.offset)
         if (self.data, position) != (last.data, last.position):
             synced_ms = self.agenda.now_ms + (machine.fsync_ms if machine.syncs_always else LAZY_SYNC_MS)
