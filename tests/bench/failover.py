@@ -1,8 +1,9 @@
-"""The table of ordinary failures (tests/support/failures), for Shoal and Valkey with default settings.
+"""The table of ordinary failures (tests/support/failures), for Shoal and Valkey with default timeouts.
 
     python tests/bench/failover.py [--only 'six nodes, primary'] [--side-by-side 4] [--report-only]
 
-It fails if a cell misses its bound, or is worse than Valkey's. The nodes' logs stay in build/failures.
+Beside Shoal's default mode, Valkey syncs every write. It fails if a cell misses its bound, or is worse than
+Valkey's. The nodes' logs stay in build/failures.
 """
 
 from __future__ import annotations
@@ -28,7 +29,6 @@ from failures.cells import (
     Cell,
     Event,
     Outcome,
-    Setup,
     Target,
     misses,
 )
@@ -102,12 +102,12 @@ def losses(results: dict[Cell, Pair]) -> Table:
 
 
 def errors(results: dict[Cell, Pair]) -> Table:
-    groups: dict[str, list[Pair]] = {"a replica": [], "a primary": [], "a durable primary": []}
+    groups: dict[str, list[Pair]] = {"a replica": [], "a primary": [], "a cache's primary": []}
     for cell, pair in results.items():
         if cell.target is Target.REPLICA:
             name = "a replica"
         elif cell.has_successor:
-            name = "a durable primary" if cell.setup is Setup.DURABLE else "a primary"
+            name = "a cache's primary" if cell.setup.cache else "a primary"
         else:
             name = "a whole shard, or all"
         groups.setdefault(name, []).append(pair)

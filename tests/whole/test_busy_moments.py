@@ -160,7 +160,8 @@ def restored_balances(operator: Operator, *origin: object) -> list[int]:
         return [int(each) for each in cluster.call("MGET", *TAGS)]
 
 
-def test_transfers_across_shards_keep_their_total(certificates: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("cache", [False, True], ids=["default", "cache"])
+def test_transfers_across_shards_keep_their_total(certificates: Path, tmp_path: Path, cache: bool) -> None:
     def back_up() -> Path | None:
         """On a busy machine, a backup may give up the clean cut and say so."""
         directory = tmp_path / f"backup-{now_ms()}"
@@ -171,7 +172,8 @@ def test_transfers_across_shards_keep_their_total(certificates: Path, tmp_path: 
                 raise
         return None if "in part" in said else directory
 
-    deployment = Deployment(Setup(replicas=0, archive="1d"), Effects(0), certificates, tmp_path / "run.log")
+    setup = Setup(replicas=0, cache=cache, archive="1d")
+    deployment = Deployment(setup, Effects.NONE, certificates, tmp_path / "run.log")
     operator = Operator(deployment, tmp_path)
     with deployment.running():
         assert len({deployment.cluster.primary_of(each).port for each in TAGS}) == deployment.setup.shards

@@ -23,6 +23,12 @@ def test_seeds_reach_every_setting_workload_event_and_probe() -> None:
     assert {name for each in chosen for name in each.probes} == PROBES.keys()
 
 
+def test_most_seeds_have_the_default_mode() -> None:
+    setups = [scenario_of(seed).setup for seed in range(100)]
+    caches, fixed = sum(each.cache for each in setups), sum(each.minimum_copies > 0 for each in setups)
+    assert 0 < fixed < caches < len(setups) / 3
+
+
 def test_a_scenario_prints_as_code() -> None:
     assert eval(repr(scenario_of(7)), vars(scenarios)) == scenario_of(7)
 
@@ -32,12 +38,12 @@ def test_shrinking_keeps_only_what_the_failure_needs() -> None:
 
     def fails(scenario: Scenario) -> bool:
         overlap = any(set(overlapping) <= set(events) for events in scenario.rounds)
-        return overlap and scenario.setup.durable and Client("bank") in scenario.clients
+        return overlap and scenario.setup.cache and Client("bank") in scenario.clients
 
     large = Scenario(
-        Setup(shards=4, durable=True, tls=True),
+        Setup(shards=4, cache=True, tls=True),
         [Client("mirror"), Client("bank"), Client("queue")],
         [[Event("reshard")], [Event("backup"), *overlapping], [Event("failover")]],
         ("script-kill",),
     )
-    assert shrunk(large, 2, fails) == Scenario(Setup(durable=True), [Client("bank")], [overlapping])
+    assert shrunk(large, 2, fails) == Scenario(Setup(cache=True), [Client("bank")], [overlapping])

@@ -1,4 +1,4 @@
-"""Under a client's load, every everyday verb works at the first try, with free memory and in a full cache."""
+"""Under a client's load, every everyday verb works at the first try, by default and in a full cache."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from shoal.testing.forks import Fork, ctl_server
 from waiting import wait_until
 
 CHOOSING = Path(__file__).parents[2] / "docs" / "choosing.md"
+DEFAULT = "create --proxy-port 7379 -- --maxmemory 1gb --maxmemory-clients 25%"
 HINT = re.compile(r"[`( ]ctl (cluster [^`(),\n]*)")
 NEEDS_INPUT = re.compile(r"\bSIZE\b|--stdin")
 CHANGING = ("add-node", "remove-node", "rebalance", "reshard", "set-config", "fix", "upgrade", "voters")
@@ -93,7 +94,7 @@ def load(client: redis.Redis, next_key: Callable[[], str], value: bytes) -> Iter
     assert working.result()
 
 
-@pytest.mark.parametrize("is_full", [False, True], ids=["free memory", "full cache"])
+@pytest.mark.parametrize("is_full", [False, True], ids=["default", "full cache"])
 @pytest.mark.parametrize(
     ("keys", "value_bytes", "full_mb"),
     [(15_000, 1000, 6), pytest.param(500_000, 100, 24, marks=pytest.mark.slow)],
@@ -106,7 +107,7 @@ def test_every_everyday_verb(
     port = proxy_port + 1
     limit_mb, value, numbers = full_mb if is_full else 1024, os.urandom(value_bytes), count()
     cache = next(line for line in CHOOSING.read_text().splitlines() if "allkeys-lru" in line)
-    cache = cache.removeprefix("ctl cluster ").replace("1gb", f"{limit_mb}mb")
+    create = (cache.removeprefix("ctl cluster ") if is_full else DEFAULT).replace("1gb", f"{limit_mb}mb")
     client, first = (redis.Redis(port=each, socket_timeout=60) for each in (proxy_port, port))
 
     def next_key() -> str:
@@ -126,10 +127,13 @@ def test_every_everyday_verb(
         )
 
     try:
-        ctl.run(cache.replace("7379", f"{proxy_port} --base-port {port}"))
+        ctl.run(create.replace("7379", f"{proxy_port} --base-port {port}"))
         write(keys)
         fill()
-        with load(client, next_key, value), Node(config={"repl-diskless-sync-delay": 0}) as source:
+        with (
+            load(client, next_key, value),
+            Node(config={"cache": "yes", "repl-diskless-sync-delay": 0}) as source,
+        ):
             ctl(f"set-config maxmemory {limit_mb + 1}mb --yes")
             fill()
             ctl(f"failover {port + 3}")
@@ -160,6 +164,7 @@ def test_every_everyday_verb(
         assert before > keys * 0.9 if is_full else before == keys + 2 * (keys // 5)
         ctl("stop")
         ctl("start")
+        assert first.info("persistence")["durability_mode"] == ("cache" if is_full else "durable")
         assert wait_until(client.dbsize, not_yet=redis.RedisError) == before
         with load(client, next_key, value):
             ctl("check")

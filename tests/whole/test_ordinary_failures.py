@@ -17,7 +17,7 @@ ALLOWANCE_S = 8.0
 REPRESENTATIVE = (
     Cell(Setup.BARE, Target.PRIMARY, Event.RESTART),
     Cell(Setup.SIX, Target.PRIMARY, Event.PARTITION),
-    Cell(Setup.ONE, Target.PRIMARY, Event.DARK),
+    Cell(Setup.CACHE, Target.PRIMARY, Event.DARK),
 )
 
 
@@ -43,7 +43,7 @@ def test_tls_does_not_hide_a_silent_machine(event: Event, tmp_path: Path, certif
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("setup", [Setup.DURABLE, Setup.BARE])
+@pytest.mark.parametrize("setup", [Setup.ONE, Setup.BARE])
 def test_nothing_waits_for_tcp_after_a_long_partition(setup: Setup, tmp_path: Path) -> None:
     """It ends soon after a retransmission, and about six seconds before the next one."""
     outcome = measure(Cell(setup, Target.ALL, Event.PARTITION), tmp_path, fault_s=8)
@@ -54,7 +54,7 @@ def test_nothing_waits_for_tcp_after_a_long_partition(setup: Setup, tmp_path: Pa
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("setup", [Setup.SIX, Setup.ONE, Setup.DURABLE])
+@pytest.mark.parametrize("setup", [Setup.SIX, Setup.CACHE, Setup.ONE])
 def test_loss_jitter_slow_scripts_and_sleep_cause_no_failover(setup: Setup, tmp_path: Path) -> None:
     outcome = run_privately(
         "failures.bad_network", tmp_path, setup, float(os.environ.get("SHOAL_SOAK_S", "30"))

@@ -16,6 +16,7 @@ from whole_cluster.outages import Cause, Layout, Outage, Outages, ShardLayout, S
 PRIMARY, REPLICA, THIRD, OTHER_PRIMARY, OTHER_REPLICA, OTHER_THIRD = NODES = range(6)
 STRUCK_SLOT, OTHER_SLOT = 0, 1
 BEGIN_S, END_S, NODE_TIMEOUT_S = 100, 130, 3
+CACHE = {"minimum_copies": 0, "is_cache": True}
 
 
 def fault(*nodes: int, cause: Cause = Cause.EXIT, shard: int = 0) -> Outage:
@@ -30,13 +31,14 @@ def delay(begin_s: float, end_s: float, slot: int = STRUCK_SLOT) -> Symptom:
     return Symptom("slow", False, slot, frozenset({OTHER_PRIMARY}), begin_s, end_s)
 
 
-def is_excused(symptom: Symptom, *causes: Outage, allowance_s: float = 0, **settings: object) -> bool:
-    """In two durable shards of three nodes, with records and five voters."""
+def is_excused(
+    symptom: Symptom, *causes: Outage, allowance_s: float = 0, minimum_copies: int = 2, **settings: bool
+) -> bool:
+    """In two shards of three nodes, with five voters."""
     shards = [
-        ShardLayout(PRIMARY, frozenset(NODES[:3]), SlotSet([STRUCK_SLOT])),
-        ShardLayout(OTHER_PRIMARY, frozenset(NODES[3:]), SlotSet([OTHER_SLOT])),
+        ShardLayout(PRIMARY, frozenset(NODES[:3]), SlotSet([STRUCK_SLOT]), minimum_copies),
+        ShardLayout(OTHER_PRIMARY, frozenset(NODES[3:]), SlotSet([OTHER_SLOT]), minimum_copies),
     ]
-    settings = {"minimum_copies": 2, "has_records": True} | settings
     outages = Outages(Layout(frozenset(NODES), shards, [frozenset(NODES[:5])], NODE_TIMEOUT_S, **settings))
     outages.all, outages.symptoms = list(causes), [symptom]
     return not outages.symptoms_outside(allowance_s)
@@ -62,7 +64,7 @@ def test_another_shard_has_no_excuse(cause: Cause) -> None:
         pytest.param([fault(REPLICA)], {"minimum_copies": 3}, STRUCK_SLOT, END_S + 2, id="no spare copy"),
         pytest.param([fault(PRIMARY, REPLICA)], {"minimum_copies": 1}, STRUCK_SLOT, BEGIN_S + 1, id="alone"),
         pytest.param([fault(PRIMARY), fault(REPLICA)], {}, STRUCK_SLOT, END_S + 4, id="two faults"),
-        pytest.param([fault(PRIMARY)], {"has_records": False}, STRUCK_SLOT, END_S + 8, id="no record"),
+        pytest.param([fault(PRIMARY)], CACHE, STRUCK_SLOT, END_S + 8, id="a cache"),
         pytest.param([fault(PRIMARY, REPLICA, THIRD)], {}, OTHER_SLOT, END_S + 4, id="no majority"),
         pytest.param(
             [fault(PRIMARY)],
@@ -84,7 +86,7 @@ def test_an_excuse_ends(
 
 
 def test_a_replica_that_no_write_needs_excuses_only_its_own_clients() -> None:
-    settings = {"minimum_copies": 0, "has_records": False, "needs_full_coverage": True}
+    settings = CACHE | {"needs_full_coverage": True}
     assert is_excused(error(END_S, node=REPLICA), fault(REPLICA), **settings)
     assert not is_excused(error(BEGIN_S), fault(REPLICA), **settings)
 

@@ -32,13 +32,13 @@ def clients(parity: int) -> list[Client]:
 
 QUICK = "transfers between shards"
 SCENARIOS = {
-    "planned changes in the durable mode": Scenario(
-        Setup(durable=True, tls=True, restricted=True, limits=True, slow_snapshots=True),
+    "planned changes": Scenario(
+        Setup(tls=True, restricted=True, limits=True, slow_snapshots=True),
         clients(0),
         [[Event("reshard")], [Event("failover"), Event("save")], [Event("reshard-by-key", shard=1)]],
     ),
-    "faults in the durable mode": Scenario(
-        Setup(durable=True, workers=3, slow_snapshots=True, compression=True, idle_times=True),
+    "faults": Scenario(
+        Setup(workers=3, slow_snapshots=True, compression=True, idle_times=True),
         [*clients(1), Client("registers")],
         [[Event("reshard"), Event("kill-replica", for_s=1)], [Event("kill-ahead")], [Event("kill-shard")]],
     ),
@@ -59,34 +59,39 @@ SCENARIOS = {
             [Event("failover"), Event("failover", shard=1)],
         ],
     ),
-    "rankings while slots move": Scenario(
-        Setup(),
-        [Client("search")],
+    "rankings and transfers while the slots of a cache move": Scenario(
+        Setup(cache=True),
+        [Client("search"), Client("spread-bank")],
         [[Event("reshard"), Event("failover", shard=2)], [Event("reshard-by-key", shard=1)]],
     ),
-    "a lost write without the durable mode": Scenario(
-        Setup(limits=True, indexes=2),
+    "a cache loses a write": Scenario(
+        Setup(cache=True, limits=True, indexes=2),
         [Client("waiter"), Client("waiter", unsharded=True)],
         [[Event("kill-ahead")]],
         tuple(sorted(PROBES)),
     ),
-    "two shards and a witness change their voters and fail over": Scenario(
-        Setup(shards=2, durable=True, renamed=("HSET",), witness=True),
-        [Client("registers"), Client("bank", proxy=True)],
-        [[Event("set-voters", seed=1)], [Event("kill-primary", for_s=0.1)]],
+    "a cache with a witness changes its voters, fails over, and becomes durable": Scenario(
+        Setup(shards=2, cache=True, renamed=("HSET",), witness=True),
+        [Client("registers"), Client("spread-bank")],
+        [
+            [Event("unset-and-set-voters", seed=1)],
+            [Event("kill-primary", for_s=0.1)],
+            [Event("convert")],
+            [Event("kill-shard")],
+        ],
     ),
     "the autopilot replaces the primary of a single shard": Scenario(
-        Setup(shards=1, replicas=2, durable=True, voters=True, autopilot=True),
+        Setup(shards=1, replicas=2, autopilot=True),
         [Client("registers"), Client("queue", proxy=True, unsharded=True)],
         [[Event("destroy-primary")]],
     ),
-    "plain reads stay linearizable while a shard with a record is cut and killed": Scenario(
-        Setup(shards=1, replicas=2, durable=True, voters=True, workers=3),
+    "plain reads stay linearizable while a shard is cut and killed": Scenario(
+        Setup(shards=1, replicas=2, workers=3),
         [Client("registers"), Client("bank", proxy=True)],
         [[Event("partition", for_s=5, seed=1)], [Event("kill-ahead")], [Event("kill-shard")]],
     ),
-    "shards with records write on through a kill, also during a join or a reshard": Scenario(
-        Setup(shards=2, durable=True, voters=True, minimum_copies=1, full_coverage=False),
+    "survivors write on through a kill, also during a join or a reshard": Scenario(
+        Setup(shards=2, full_coverage=False),
         [
             *(Client("registers"), Client("bank", proxy=True), Client("spread-bank")),
             Client("cache", proxy=True, unsharded=True),
@@ -94,11 +99,11 @@ SCENARIOS = {
         [
             [Event("kill-during-reshard", for_s=1, seed=1)],
             [Event("kill-during-join", shard=1, for_s=1)],
-            [Event("set-minimum"), Event("kill-replica", after_s=1, for_s=1)],
+            [Event("set-minimum", seed=1), Event("kill-replica", after_s=1, for_s=1)],
         ],
     ),
     "one shard takes any keys through failovers, and is restored from its archive": Scenario(
-        Setup(shards=1, replicas=2, workers=3, durable=True, one_shard=True, voters=True, archive="1d"),
+        Setup(shards=1, replicas=2, workers=3, one_shard=True, archive="1d"),
         [
             *(Client("mirror", proxy=seed > 0, seed=seed) for seed in range(3)),
             *(Client("spread-bank"), Client("bank"), Client("queue", proxy=True)),
@@ -121,7 +126,7 @@ SCENARIOS = {
         [[Event("reshard")], [Event("failover")]],
     ),
     "restores across faults": Scenario(
-        Setup(durable=True, workers=3, archive="10s"),
+        Setup(workers=3, minimum_copies=2, archive="10s"),
         [Client("mirror"), Client("registers"), Client("queue", proxy=True, unsharded=True)],
         [[Event("kill-ahead")], [Event("kill-shard", shard=1), Event("kill-archiver", for_s=1)]],
     ),

@@ -19,15 +19,16 @@ SIDE_BY_SIDE = int(os.environ.get("SHOAL_SIDE_BY_SIDE", 4 * (os.cpu_count() or 1
 SHOWN_FAILURES = 10
 
 SCENARIOS = {
-    "primaries stall during requests across shards": Scenario(
+    "primaries stall and are cut off during requests across shards": Scenario(
         Setup(),
         [
             Event("SLEEP", "primary", 2, 3),
             Event("SIGSTOP", "primary", 0, 8, Restart("partner", "SIGKILL", -0.5, 9), is_loaded=True),
+            Event("partition", "primary", 1, 4),
         ],
     ),
-    "primaries restart beside lagging replicas": Scenario(
-        Setup(appendonly=True),
+    "a cache's primaries restart beside lagging replicas": Scenario(
+        Setup(cache=True),
         [
             Event("unlink", "replica", 0, 4, Restart("partner", "SIGTERM", 3.7, 2)),
             Event("partition", "primary", 1, 4),

@@ -23,18 +23,24 @@ CLUSTER_CLIENT, PROXY_CLIENT = "RedisCluster", "Redis at the proxy port"
 
 
 class Setup(StrEnum):
-    BARE = "no replicas"
+    """All but the cache have the default mode."""
+
     SIX = "six nodes"
+    CACHE = "cache"  # also six nodes
+    BARE = "no replicas"
     ONE = "one shard"
-    DURABLE = "durable"
 
     @property
     def shards(self) -> int:
-        return 3 if self in (Setup.BARE, Setup.SIX) else 1
+        return 1 if self is Setup.ONE else 3
 
     @property
     def replicas(self) -> int:
-        return {Setup.BARE: 0, Setup.SIX: 1}.get(self, 2)
+        return {Setup.BARE: 0, Setup.ONE: 2}.get(self, 1)
+
+    @property
+    def cache(self) -> bool:
+        return self is Setup.CACHE
 
 
 class Target(StrEnum):
@@ -73,7 +79,7 @@ class Cell(NamedTuple):
         """Whether it can happen, and shows something that no other cell does."""
         if self.target is Target.REPLICA:
             return self.setup.replicas > 0
-        if self.target is Target.SHARD and self.setup is not Setup.SIX:
+        if self.target is Target.SHARD and self.setup in (Setup.BARE, Setup.ONE):
             return False  # that is its primary, or all nodes
         if self.event is Event.KILL:
             return self.has_successor  # else nothing would ever serve again
@@ -85,16 +91,16 @@ class Cell(NamedTuple):
         if self.takes_whole_shard:
             return RETURN_S
         if self.target is Target.REPLICA:  # a durable write waits until the replica has left the record
-            return REFUSED_S if self.setup is Setup.DURABLE else UNNOTICED_S
+            return UNNOTICED_S if self.setup.cache else REFUSED_S
         return SILENT_S if self.event in (Event.DARK, Event.PARTITION) else REFUSED_S
 
     @property
     def loss_bound_s(self) -> float | None:
         """None if no copy survives, so that the shard is back at its last snapshot."""
-        if self.setup is Setup.DURABLE or self.target is Target.REPLICA or self.event is Event.STOP:
+        if not self.setup.cache or self.target is Target.REPLICA or self.event is Event.STOP:
             return 0
         if self.event is Event.PARTITION:  # only a primary that loses its replicas can be replaced
-            return SILENT_S if self.setup.replicas and self.target is not Target.SHARD else 0
+            return 0 if self.target is Target.SHARD else SILENT_S
         return IN_FLIGHT_S if self.has_successor else None
 
     def allows(self, error: str) -> bool:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from failures.cells import FAULT_S, Cell, Outcome
+from node.base.modes import CACHE_VARIABLE
 from programs import PRIVATE_NETWORK
 
 
@@ -26,12 +27,13 @@ def measure(
 def run_privately(program: str, directory: Path, *arguments: object) -> Any:
     """Returns the program's outcome. The logs stay in `directory`."""
     paths = [str(Path(__file__).parents[1]), os.environ.get("PYTHONPATH")]
+    environment = {name: value for name, value in os.environ.items() if name != CACHE_VARIABLE}
     log = directory / "trial.log"
     with log.open("wb") as output:
         done = subprocess.run(
             [*PRIVATE_NETWORK, sys.executable, "-m", program],
             input=pickle.dumps((directory, *arguments)),
-            env=os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, paths))},
+            env=environment | {"PYTHONPATH": os.pathsep.join(filter(None, paths))},
             stdout=output,
             stderr=output,
             check=False,

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from failures.cells import Setup
 from failures.network import Network, address
 from gossip.slots import key_slot
+from node.base.modes import IMPLIED
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
@@ -51,6 +52,8 @@ class Nodes:
             command += ["--cert", f"{files}/client.crt", "--key", f"{files}/client.key"]
         subprocess.run(command, cwd=self._directory, check=True)
         wait_until(lambda: self.are_settled(machines), "the replicas are in sync")
+        mode = b"durability_mode:cache" if self.setup.cache else b"durability_mode:durable"
+        assert self.peer or all(mode in self.call(each, "INFO", "persistence") for each in machines)
         by_address = {address(each).encode(): each for each in machines}
         return [
             Shard(_key_in(first, last), [by_address[node[0]] for node in nodes])
@@ -87,9 +90,10 @@ class Nodes:
         directives: dict[str, object] = {"port": PORT, "cluster-enabled": "yes", "protected-mode": "no"}
         if not self.peer:
             directives["cluster-proxy-tls-port" if self._tls else "cluster-proxy-port"] = PROXY_PORT
-        if self.setup is Setup.DURABLE:
-            directives |= {"appendonly": "yes", "appendfsync": "always"}
-            directives |= {} if self.peer else {"cache": "no"}
+        if self.setup.cache and not self.peer:
+            directives["cache"] = "yes"
+        if self.peer and not self.setup.cache:  # the nearest that it has
+            directives |= IMPLIED["no"]
         if files := self.certificates:
             directives |= {"port": 0, "tls-port": PORT, "tls-cluster": "yes", "tls-replication": "yes"}
             directives |= {"tls-cert-file": files / "node.crt", "tls-key-file": files / "node.key"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
+from whole_cluster.deployment import copies_for
 from whole_cluster.events import EVENTS
 from whole_cluster.probes import PROBES
 from whole_cluster.scenario import Client, Event, Scenario, Setup
@@ -15,15 +16,12 @@ _RENAMEABLE = (
     *("RPUSH", "SCAN", "SSUBSCRIBE", "UNLINK", "UNWATCH", "WATCH"),
 )
 """Not the commands that ctl needs."""
+_SHAPES = (*[(3, 1)] * 5, (3, 2), (4, 1), (3, 0), (2, 1), (2, 2), (1, 2), (1, 2), (1, 3))
 _BESIDE_DESTRUCTION = (
     *("backup", "cut-bus", "failover", "kill-autopilot", "partition", "pause", "reshard", "reshard-by-key"),
     *("save", "set-voters", "slow-disk"),
 )
 """Together with the loss of a node for good, other events could cost a shard's data or the majority."""
-FIRST_SELF_HEALING_SEED = 100
-"""From here on, even seeds have named voters, the autopilot, or both. Half of the others are durable
-with records.
-"""
 
 
 def scenario_of(seed: int, rounds: int = 8) -> Scenario:
@@ -35,10 +33,9 @@ def scenario_of(seed: int, rounds: int = 8) -> Scenario:
         compression=seed % 11 < 5,
         idle_times=seed % 13 < 6,
     )
-    if seed >= FIRST_SELF_HEALING_SEED and seed % 2 == 0:
+    if seed % 4 == 0:
         setup = _self_healing(rng, setup)
-    elif seed >= FIRST_SELF_HEALING_SEED and seed % 4 == 1:
-        setup = _recorded(rng, setup)
+    setup = _with_mode(rng, setup)
     setup = replace(setup, one_shard=setup.shards == 1 and seed % 17 < 9)
     clients = [_client(rng, name) for name in ("mirror", "registers", *rng.sample(sorted(WORKLOADS), 6))]
     probes = (rng.choice(sorted(PROBES)),)  # one that fails would disturb the next
@@ -71,18 +68,16 @@ def _archived(rng: Random, scenario: Scenario) -> Scenario:
 
 
 def _setup(rng: Random) -> Setup:
-    shards, replicas = rng.choice(((3, 1), (3, 1), (3, 1), (3, 1), (3, 2), (4, 1), (3, 0), (2, 1), (1, 2)))
+    shards, replicas = rng.choice(_SHAPES)
     return Setup(
         shards=shards,
         replicas=replicas,
         workers=rng.choice((1, 1, 3)),
-        durable=(durable := replicas > 0 and rng.random() < 0.65),
-        aof=rng.choice(("", "", "everysec", "always")),
         tls=rng.random() < 0.25,
         restricted=rng.random() < 0.4,
         renamed=tuple(rng.sample(_RENAMEABLE, rng.choice((0, 0, 0, 5)))),
         limits=rng.random() < 0.5,
-        indexes=rng.choice((0, 0, 0, 0, 2, 2, 150 if durable else 2)),  # others create them again and again
+        indexes=rng.choice((0, 0, 0, 0, 2, 2, 150)),
         replica_migration=rng.random() < 0.6,
     )
 
@@ -100,10 +95,14 @@ def _self_healing(rng: Random, setup: Setup) -> Setup:
     )
 
 
-def _recorded(rng: Random, setup: Setup) -> Setup:
-    shards, replicas = rng.choice(((1, 2), (1, 2), (1, 3), (2, 1), (2, 2), (3, 1), (3, 2)))
-    copies = rng.choice((1, 2, 2, max(replicas, 2)))
-    return replace(setup, shards=shards, replicas=replicas, durable=True, voters=True, minimum_copies=copies)
+def _with_mode(rng: Random, setup: Setup) -> Setup:
+    [mode] = rng.choices(("default", "cache", "fixed minimum"), (60, 25, 15))
+    if mode == "cache":  # it creates its indexes again after each loss
+        aof = rng.choice(("", "", "everysec", "always"))
+        return replace(setup, cache=True, aof=aof, indexes=min(setup.indexes, 2))
+    if mode == "fixed minimum" and setup.replicas:
+        return replace(setup, minimum_copies=rng.choice((1, 2, 2, max(setup.replicas, 2))))
+    return setup
 
 
 def _client(rng: Random, workload: str) -> Client:
@@ -122,7 +121,9 @@ def _round(rng: Random, setup: Setup) -> list[Event]:
     if "kill-and-reshard" in kinds:  # it is an overlap in itself
         kinds = ["kill-and-reshard"]
     if first := next((at + 1 for at, kind in enumerate(kinds) if kind.startswith("destroy-")), 0):
-        kinds = [kind for at, kind in enumerate(kinds, 1) if at == first or kind in _BESIDE_DESTRUCTION]
+        # Any other event could leave the node with the only copy, if it may write alone.
+        beside = _BESIDE_DESTRUCTION if copies_for(setup.minimum_copies, 1 + setup.replicas) > 1 else ()
+        kinds = [kind for at, kind in enumerate(kinds, 1) if at == first or kind in beside]
     return [
         Event(
             kind,

@@ -76,7 +76,7 @@ def compare_imported_files(operator: Operator, original: DataSet) -> None:
         for primary, replicas, _ in deployment.shards()
     ]
     turns = max(map(len, shards)) if "SHOAL_SOAK_S" in os.environ else 1
-    has_aof = (setup.aof or setup.durable) and not setup.renamed
+    has_aof = (setup.aof or not deployment.is_cache) and not setup.renamed
     existing = "--skip-existing" if setup.indexes else "--replace"  # each file has all the indexes
     for turn, name in product(range(turns), ("dump.rdb", "appendonlydir") if has_aof else ("dump.rdb",)):
         with about(f"the import of {name}"):

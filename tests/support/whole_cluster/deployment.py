@@ -5,12 +5,14 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
+from ctl.roles.plan.voters import VOTERS_MIN
 from ctl.snapshot import keys_by_database, parse_cluster_nodes, parse_info
 from gossip.slots import SLOT_COUNT, SlotSet, key_slot
 from shoal.testing import Cluster, Node, Server, Tls
@@ -52,7 +54,8 @@ class Deployment:
         self.planned_effects = planned_effects
         self.effects = Effects.NONE
         self.outages = Outages(Layout(frozenset(), [], [], 0))
-        self.minimum_copies = setup.minimum_copies if setup.durable else 0
+        self.is_cache = setup.cache  # when the round began
+        self.minimums: set[int] = set()  # the values of `Setup.minimum_copies` that a node may have
         # It is short only if an event needs that, since a busy machine can make it expire.
         self._node_timeout_ms = 3000 if Effects.ISOLATES in planned_effects else 8000
         self._certificates, self._log = certificates, log
@@ -62,7 +65,7 @@ class Deployment:
         self.new_names = {name.encode(): f"RENAMED-{name}".encode() for name in setup.renamed}
         files = [certificates / name for name in ("ca.crt", "node.crt", "node.key")]
         self._tls = _context(*files) if setup.tls else None
-        self.single = Node(config=self._common_config())
+        self.single = Node(config=self._common_config() | {"cache": "yes"})
         data_nodes = setup.shards * (1 + setup.replicas)
         self.cluster = Cluster(
             shards=setup.shards,
@@ -75,14 +78,13 @@ class Deployment:
         )
         self.voters: list[Server] = []  # the named ones, when the round began
         self.witnesses: list[Server] = []
-        self._has_records = False
         self.servers: dict[int, Server] = {}
         self.proxy_port = 0
         self.deleted_users: set[bytes] = set()
 
     def another(self, setup: Setup) -> Deployment:
-        """One without events, which shares the log."""
-        return Deployment(setup, Effects.NONE, self._certificates, self._log)
+        """One without events, which shares the log and the first mode."""
+        return Deployment(replace(setup, cache=self.setup.cache), Effects.NONE, self._certificates, self._log)
 
     def _common_config(self) -> dict:
         config = {
@@ -101,6 +103,7 @@ class Deployment:
         config = {
             "worker-threads": setup.workers,
             "cluster-node-timeout": self._node_timeout_ms,
+            "min-replicas-acknowledge-timeout": 4000,
             "cluster-require-full-coverage": "yes" if setup.full_coverage else "no",
             "cluster-allow-replica-migration": "yes" if setup.replica_migration else "no",
             "cluster-one-shard": "yes" if setup.one_shard else "no",
@@ -115,10 +118,12 @@ class Deployment:
             config["maxmemory-protected-databases"] = 1
         if setup.slow_snapshots:
             config["rdb-key-save-delay"] = _KEY_SAVE_DELAY_US
-        if setup.aof or setup.durable:
-            config |= {"appendonly": "yes", "appendfsync": setup.aof or "no"}
-        if setup.durable:
-            config |= {**directives_for(setup.minimum_copies), "min-replicas-acknowledge-timeout": 4000}
+        if setup.cache:
+            config["cache"] = "yes"
+        if setup.aof:
+            config |= {"appendonly": "yes", "appendfsync": setup.aof}
+        if setup.minimum_copies:
+            config |= directives_for(setup.minimum_copies)
         return config
 
     @contextmanager
@@ -126,35 +131,56 @@ class Deployment:
         with self.single, self.cluster:
             self.proxy_port = self.cluster.proxy_port
             self.find_servers()
+            assert self._modes() == {"cache" if self.setup.cache else "durable"}
             yield
+
+    def _modes(self) -> set[str]:
+        return {self.info(each, "INFO", "persistence")["durability_mode"] for each in self.servers.values()}
 
     def find_servers(self) -> None:
         self.servers = {server.port: server for server in self.cluster.nodes}
 
     def begin_round(self, effects: Effects) -> None:
-        """For a cluster at rest."""
-        self.effects = effects
+        """For a cluster at rest. `effects` are those that the round's events have on a cache."""
+        modes = self._modes()
+        assert len(modes) == 1, f"the nodes have the modes {modes}"
+        self.is_cache = self.is_cache and modes == {"cache"}
+        self.effects = effects if self.is_cache else effects & ~Effects.ANY_LOSS
+        # A change of the minimum that has failed may have reached some nodes.
+        self.minimums = set() if self.is_cache else set(map(self._minimum_of, self.servers.values()))
         self._find_voters()
         for server in self.servers.values() if self.setup.compression else ():
             self.call(server, "DEBUG", "FORCE-COMPRESSION", 1)
-        if self._has_records:  # a change that has failed may have reached some nodes
-            self.minimum_copies = max(map(self._minimum_copies_of, self.servers.values()))
         self.outages = Outages(self._layout())
 
-    def _minimum_copies_of(self, server: Server) -> int:
-        replicas, policy = (self.call(server, "CONFIG", "GET", name)[1] for name in directives_for(1))
-        return 1 if policy == b"shrink" else int(replicas) + 1
+    def _minimum_of(self, server: Server) -> int:
+        replicas, policy = (self.call(server, "CONFIG", "GET", name)[1] for name in directives_for(0))
+        return 0 if replicas == b"0" else 1 if policy == b"shrink" else int(replicas) + 1
+
+    def copies_needed(self, size: int) -> int:
+        """At most, for a write in a shard of so many nodes; 0 in a cache."""
+        return max((copies_for(each, size) for each in self.minimums), default=0)
+
+    def allow_minimum(self, minimum: int) -> None:
+        """Call it before any node gets that setting."""
+        self.minimums.add(minimum)
+        for shard in self.outages.layout.shards:
+            shard.minimum_copies = self.copies_needed(len(shard.members))
 
     def _layout(self) -> Layout:
         shards = [shard for shard in self.shards() if shard.slots]
         anchored = [shard for slot in self.anchors() for shard in shards if slot in shard.slots]
         return Layout(
             nodes=frozenset(self.servers),
-            shards=[ShardLayout(each.primary.port, ports(each.members), each.slots) for each in anchored],
+            shards=[
+                ShardLayout(
+                    each.primary.port, ports(each.members), each.slots, self.copies_needed(len(each.members))
+                )
+                for each in anchored
+            ],
             electorates=[ports(self.voters or [shard.primary for shard in shards])],
             node_timeout_s=self._node_timeout_ms / 1000,
-            minimum_copies=self.minimum_copies,
-            has_records=self.has_linearizable_reads,
+            is_cache=self.is_cache,
             needs_full_coverage=self.setup.full_coverage,
             full_sync_s=self._full_sync_s(shards) if self.setup.slow_snapshots else 0,
         )
@@ -167,30 +193,28 @@ class Deployment:
         return 2 * keys * _KEY_SAVE_DELAY_US / 1e6
 
     def _find_voters(self) -> None:
-        if self.setup.voters or self.setup.witness:
-            info = self.info(self.shard(0).primary, "INFO", "cluster")
-            self.voters = [each for each in self.servers.values() if each.node_id in info["cluster_voters"]]
-            empty = [shard.primary for shard in self.shards() if not shard.slots]
-            self.witnesses = [server for server in empty if server in self.voters]
-            self._has_records = self.setup.durable and bool(self.voters)
-            for shard in self.shards() if self._has_records else ():
-                if shard.slots:
-                    wait_until(
-                        partial(self._is_recorded, shard), "a durable shard's record has all its nodes"
-                    )
+        named = self.info(self.shard(0).primary, "INFO", "cluster").get("cluster_voters", "")
+        self.voters = [each for each in self.servers.values() if each.node_id in named]
+        empty = [shard.primary for shard in self.shards() if not shard.slots]
+        self.witnesses = [server for server in empty if server in self.voters]
+        if not self.is_cache and len(self.servers) >= VOTERS_MIN:
+            assert self.voters, "a durable cluster has no named voters"
+            self.await_records()
+
+    def await_records(self) -> None:
+        for shard in self.shards():
+            if shard.slots:
+                wait_until(partial(self._is_recorded, shard), "a shard's record has its nodes and minimum")
 
     def _is_recorded(self, shard: Shard) -> bool:
-        in_sync = self.info(shard.primary, "CLUSTER", "INFO").get("shard_in_sync", "")
-        return all(server.node_id in in_sync for server in shard.members)
-
-    @property
-    def has_linearizable_reads(self) -> bool:
-        """Whether a fault in this round is no excuse for a stale or unconfirmed value."""
-        return self._has_records and Effects.DROPS_RECORDS not in self.effects
+        info = self.info(shard.primary, "CLUSTER", "INFO")
+        copies = copies_for(self._minimum_of(shard.primary), len(shard.members))
+        has_all = all(server.node_id in info.get("shard_in_sync", "") for server in shard.members)
+        return has_all and int(info["shard_min_copies"]) == copies
 
     @property
     def may_read_stale(self) -> bool:
-        return Effects.ISOLATES in self.effects and not self.has_linearizable_reads
+        return Effects.ISOLATES in self.effects and self.is_cache
 
     @property
     def can_fail_over(self) -> bool:
@@ -277,11 +301,16 @@ def ports(servers: Iterable[Server]) -> frozenset[int]:
     return frozenset(server.port for server in servers)
 
 
-def directives_for(minimum_copies: int) -> dict[str, object]:
-    """Those of the durable mode. One copy is what `--write-alone` asks for."""
+def copies_for(minimum: int, size: int) -> int:
+    """Those that a write needs in a shard of `size` nodes. `minimum` is as in `Setup`."""
+    return minimum or (size // 2 + 1 if size > 2 else 1)
+
+
+def directives_for(minimum: int) -> dict[str, object]:
+    """0 gives the defaults, 1 those of `--write-alone`, and more those of `--durable`."""
     return {
-        "min-replicas-to-acknowledge": max(minimum_copies - 1, 1),
-        "min-replicas-policy": "refuse" if minimum_copies > 1 else "shrink",
+        "min-replicas-to-acknowledge": minimum and max(minimum - 1, 1),
+        "min-replicas-policy": "shrink" if minimum == 1 else "refuse",
     }
 
 

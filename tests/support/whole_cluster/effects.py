@@ -16,9 +16,7 @@ class Effects(Flag):
     REFUSES = auto()
     """A fault: requests may be refused, or be left unconfirmed."""
     ISOLATES = auto()
-    """A primary may be replaced without knowing it, and then serves stale reads unless it has a record."""
-    DROPS_RECORDS = auto()
-    """Durable shards lose their records for a while."""
+    """A primary may be replaced without knowing it, and in a cache then serves stale reads."""
     LOSES = auto()
     """Acknowledged writes may be lost. Never in the durable mode."""
     LOSES_REPLICATED = auto()

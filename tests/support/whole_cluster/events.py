@@ -127,7 +127,7 @@ class Action:
 
     def add_shard(self) -> None:
         with self._operator.changing:
-            replicas = min(self._deployment.setup.replicas, max(self._deployment.minimum_copies - 1, 1))
+            replicas = min(self._deployment.setup.replicas, max(self._deployment.copies_needed(2) - 1, 1))
             _require(self._operator.added_nodes + 1 + max(replicas, 1) <= _ADDED_NODES_MAX)
             primary = self._add()
             for _ in range(replicas):
@@ -146,8 +146,9 @@ class Action:
         with self._operator.changing, self._operator.starting:
             _require(self._operator.spare)
             server = self._operator.spare.pop()
-            shards, minimum = self._deployment.shards(), self._deployment.minimum_copies
-            _require(all(len(each.members) > minimum for each in shards if server in each.replicas))
+            shards = self._deployment.shards()
+            left = [len(each.members) - 1 for each in shards if server in each.replicas]
+            _require(all(size >= self._deployment.copies_needed(size) for size in left))
             slots = SlotSet.joined(each.slots for each in shards if each.primary == server)
             for shard in self._layout.shards:  # any of them may get these
                 shard.slots |= slots
@@ -200,24 +201,32 @@ class Action:
             voters = nodes[: self._rng.choice(sizes)]
             self._layout.electorates.append(ports(voters))
             if by_way_of_primaries:
+                _require(not self._deployment.minimums)  # it would make a cache of a durable cluster
                 self._layout.electorates.append(frozenset(shard.primary for shard in self._layout.shards))
                 self._operator.change("voters", "--primaries")
             self._operator.change("voters", *(server.port for server in voters))
 
     def set_minimum(self) -> None:
-        """Changes how many copies a write needs, to any number that all shards have."""
+        """Makes a write need any number of copies that all shards have, or what follows from their sizes."""
         deployment = self._deployment
         with self._operator.changing:
-            _require(deployment.has_linearizable_reads)  # without a record, raising it can lose writes
+            _require(not deployment.is_cache and deployment.voters)
             shards = [shard for shard in deployment.shards() if shard.slots]
             most = min(1 + deployment.setup.replicas, *(len(shard.members) for shard in shards))
-            _require(others := [each for each in range(1, most + 1) if each != deployment.minimum_copies])
-            copies = self._rng.choice(others)
-            deployment.minimum_copies = self._layout.minimum_copies = max(deployment.minimum_copies, copies)
-            self._operator.change("set-config", *chain(*directives_for(copies).items()))
-        for shard in shards if self._is_alone else ():
-            info = partial(deployment.info, shard.primary, "CLUSTER", "INFO")
-            wait_until(lambda info=info: int(info()["shard_min_copies"]) == copies, "the record changes")
+            choices = range(most + 1 if most > 1 else 1)  # even --write-alone needs a replica at first
+            _require(others := [each for each in choices if each not in deployment.minimums])
+            deployment.allow_minimum(minimum := self._rng.choice(others))
+            self._operator.change("set-config", *chain(*directives_for(minimum).items()))
+        if self._is_alone:
+            deployment.await_records()
+
+    def convert(self) -> None:
+        """A cache becomes durable. Its promises hold from the next round on."""
+        deployment = self._deployment
+        with self._operator.changing:
+            _require(not deployment.minimums)
+            deployment.allow_minimum(0)
+            self._operator.change("set-config", "cache", "no")
 
     def kill_autopilot(self) -> None:
         time.sleep(self._rng.uniform(0, 2))  # a repair begins after the grace period
@@ -293,7 +302,8 @@ class Action:
             time.sleep(0.3)
 
         # With a minimum of one, which another event may set, it can drop its replicas and leave no successor.
-        cause = Cause.EXIT if self._is_alone and self._deployment.minimum_copies != 1 else Cause.IMPAIRMENT
+        has_successor = self._is_alone and self._layout.shards[self._shard].minimum_copies != 1
+        cause = Cause.EXIT if has_successor else Cause.IMPAIRMENT
         with self._killed(primary, first=cut_streams, cause=cause):
             if cause is Cause.EXIT:
                 self._wait_for_successor(primary)
@@ -304,7 +314,7 @@ class Action:
         target = self._deployment.shard(self._event.shard + 1)
         with self._killed(primary := self._primary()):
             self._wait_for_successor(primary)
-            _require(len(self._members()) > 1 or not self._deployment.setup.durable)
+            _require(len(self._members()) >= self._layout.shards[self._shard].minimum_copies)
             self._move(self._some_slots(), target.primary)
             with self._causing(Cause.IMPAIRMENT, *(members := [primary, *self._members()])):
                 self._deployment.cluster.partition(*members)
@@ -430,7 +440,11 @@ class Kind(NamedTuple):
 
 
 def _has_voters(setup: Setup) -> bool:
-    return setup.voters or setup.witness
+    return setup.voters or setup.witness or not setup.cache
+
+
+def _is_cache_with_voters(setup: Setup) -> bool:
+    return setup.cache and _has_voters(setup)
 
 
 def _has_autopilot(setup: Setup) -> bool:
@@ -446,9 +460,9 @@ def _may_move_slots(setup: Setup) -> bool:
     return not setup.one_shard
 
 
-def _may_write_alone(setup: Setup) -> bool:
-    """The autopilot's events could destroy the only copy."""
-    return setup.durable and _has_voters(setup) and not setup.autopilot
+def _may_change_minimum(setup: Setup) -> bool:
+    """With a lower one, the autopilot's events could destroy the only copy."""
+    return not (setup.cache or setup.autopilot)
 
 
 _MOVES, _SPLITS = Effects.REROUTES, Effects.REROUTES | Effects.SPLITS_SLOTS
@@ -489,11 +503,12 @@ EVENTS = {
     "partition": Kind(Action.partition, _ISOLATES, 2),
     "cut-bus": Kind(Action.cut_bus, _ISOLATES),
     "slow-disk": Kind(Action.slow_disk, Effects.FAULT),
-    "set-voters": Kind(Action.set_voters, Effects.NONE, 5, suits=_has_voters),
+    "set-voters": Kind(Action.set_voters, Effects.NONE, 2, suits=_has_voters),
     "unset-and-set-voters": Kind(
-        partial(Action.set_voters, by_way_of_primaries=True), Effects.DROPS_RECORDS, 2, suits=_has_voters
+        partial(Action.set_voters, by_way_of_primaries=True), Effects.NONE, 2, suits=_is_cache_with_voters
     ),
-    "set-minimum": Kind(Action.set_minimum, Effects.NONE, 5, suits=_may_write_alone),
+    "set-minimum": Kind(Action.set_minimum, Effects.NONE, 2, suits=_may_change_minimum),
+    "convert": Kind(Action.convert, Effects.NONE, 2, suits=lambda setup: setup.cache),
     "kill-witness": Kind(Action.kill_witness, Effects.FAULT, 3, suits=lambda setup: setup.witness),
     "kill-autopilot": Kind(Action.kill_autopilot, Effects.NONE, 3, suits=_has_autopilot),
     "kill-archiver": Kind(Action.kill_archiver, Effects.NONE, suits=lambda setup: bool(setup.archive)),
@@ -515,10 +530,8 @@ def on_cluster(events: Iterable[Event]) -> list[Event]:
     return [event for event in events if event.kind != "kill-archiver"]
 
 
-def effects_of(events: Iterable[Event], setup: Setup) -> Effects:
-    """Together with another event any fault can lose writes: its node may just have become a primary."""
+def effects_of(events: Iterable[Event]) -> Effects:
+    """On a cache. Beside another event any fault can lose writes: its node may just have become a primary."""
     each = [EVENTS[event.kind].effects for event in on_cluster(events)]
     effects = reduce(or_, each, Effects.NONE)
-    if setup.durable:
-        return effects & ~Effects.ANY_LOSS
     return effects | Effects.ANY_LOSS if effects.is_fault and len(each) > 1 else effects

@@ -19,11 +19,11 @@ from typing import NamedTuple
 from gossip.slots import SlotSet
 
 PROMPT_S = 1.0
-"""The longest that a request may take, or a recorded shard to get around a failure once it is noticed."""
+"""The longest that a request may take, or a durable shard to get around a failure once it is noticed."""
 REJOIN_S = 2.0
 """A replica may pause for a second before it connects again, and then has another to catch up."""
-UNRECORDED_FACTOR = 2
-"""Redis's rules are slower: a verdict of failure, for example, stands for two node timeouts."""
+CACHE_FACTOR = 2
+"""A cache follows Redis's rules, which are slower: a verdict of failure may stand for two node timeouts."""
 
 _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
 
@@ -60,6 +60,7 @@ class ShardLayout:
     primary: int
     members: frozenset[int]
     slots: SlotSet
+    minimum_copies: int = 0  # the highest during the round; 0 in a cache
 
 
 @dataclass
@@ -70,8 +71,7 @@ class Layout:
     shards: list[ShardLayout]
     electorates: list[frozenset[int]]
     node_timeout_s: float
-    minimum_copies: int = 0  # the highest during the round; 0 without the durable mode
-    has_records: bool = False
+    is_cache: bool = False
     needs_full_coverage: bool = False
     full_sync_s: float = 0  # for which snapshots are slowed down
 
@@ -135,13 +135,14 @@ class Outages:
         yield Window(begin_s, back_s, _ALL_SLOTS if loses_majority else _NO_SLOTS, outage.nodes)
         if outage.shard is None:
             return
-        survivors = len(layout.shards[outage.shard].members - self._down())
+        shard = layout.shards[outage.shard]
+        survivors = len(shard.members - self._down())
         bypassed_s = min(self._bypassed_s(outage), back_s) if survivors else back_s
         if hits_primary and layout.needs_full_coverage:
             yield Window(begin_s, bypassed_s, _ALL_SLOTS)
-        if hits_primary or layout.minimum_copies:
+        if hits_primary or shard.minimum_copies:
             yield Window(
-                begin_s, bypassed_s if survivors >= layout.minimum_copies else back_s, self._slots(outage)
+                begin_s, bypassed_s if survivors >= shard.minimum_copies else back_s, self._slots(outage)
             )
 
     def _bypassed_s(self, outage: Outage) -> float:
@@ -152,12 +153,12 @@ class Outages:
             or self._overlaps(outage)
         ):
             return math.inf
-        if self._may_hit_primary(outage) and not (self.layout.has_records or outage.has_successor):
+        if self._may_hit_primary(outage) and self.layout.is_cache and not outage.has_successor:
             return math.inf
         return outage.struck_s + self._bound_s(self.layout.node_timeout_s * (outage.cause is Cause.SILENCE))
 
     def _bound_s(self, wait_s: float) -> float:
-        return (wait_s + PROMPT_S) * (1 if self.layout.has_records else UNRECORDED_FACTOR)
+        return (wait_s + PROMPT_S) * (CACHE_FACTOR if self.layout.is_cache else 1)
 
     def _faults(self) -> list[Outage]:
         return [each for each in self.all if each.cause is not Cause.CHANGE]

@@ -57,7 +57,7 @@ class Outcome:
 def play(scenario: Scenario, certificates: Path, directory: Path) -> Outcome:
     """Stops after the first round with a failure. The logs of the run and the nodes go to `directory`."""
     directory.mkdir()
-    effects = effects_of(chain(*scenario.rounds), scenario.setup)
+    effects = effects_of(chain(*scenario.rounds))
     deployment = Deployment(scenario.setup, effects, certificates, directory / "run.log")
     deployment.note(repr(scenario))
     run = _Run(scenario, Operator(deployment, directory))
@@ -178,7 +178,7 @@ class _Run:
         deployment, ended = self._deployment, threading.Event()
         self.outcome.rounds += 1
         deployment.note(f"ROUND {self.outcome.rounds}: {events}")
-        deployment.begin_round(effects_of(events, deployment.setup))
+        deployment.begin_round(effects_of(events))
         self._unfinished = []
         self._operator.choose_spare()
         clients = [(workload, step, ended) for workload, steps in self._steps.items() for step in steps]

@@ -23,8 +23,9 @@ class Setup:
     shards: int = 3
     replicas: int = 1
     workers: int = 1
-    durable: bool = False
-    aof: str = ""  # a value of appendfsync; a durable cluster has an AOF in any case
+    cache: bool = False  # at the start; an event may convert it
+    aof: str = ""  # a cache's value of appendfsync, if it has an AOF
+    minimum_copies: int = 0  # of a durable write; 0 follows the shard's size
     tls: bool = False
     restricted: bool = False  # the default user has a password, and clients log in as a user without @admin
     renamed: tuple[str, ...] = ()
@@ -32,13 +33,12 @@ class Setup:
     indexes: int = 0
     replica_migration: bool = True
     one_shard: bool = False  # the only shard takes any keys, so no client uses a hash tag
-    voters: bool = False  # named ones, if there are three nodes
+    voters: bool = False  # named ones in a cache too, if there are three nodes
     witness: bool = False  # implies `voters`
     autopilot: bool = False
     slow_snapshots: bool = False  # saves, syncs, reshards and backups stay open while clients write
     compression: bool = False  # of every eligible string; a node that restarts in a round is not forced
     idle_times: bool = False  # every key records when it was last used
-    minimum_copies: int = 2  # of a durable write
     full_coverage: bool = True  # a shard without a primary stops the others
     archive: str = ""  # `ctl cluster archive` runs, with this value of --every
     live_import: str = ""  # another cluster follows this one by "replication" or "notifications"

@@ -177,7 +177,11 @@ class Client:
         """None for an error that no fault explains. A durable shard's errors may have several causes."""
         if code == b"NOREPLICAS":
             return Kind.TOO_FEW_REPLICAS
-        if self._machines.setup.durable and code in (b"UNCONFIRMED", b"TRYAGAIN") and _LOST_LINK not in error:
+        if (
+            not self._machines.setup.cache
+            and code in (b"UNCONFIRMED", b"TRYAGAIN")
+            and _LOST_LINK not in error
+        ):
             kind = Kind.INTERRUPTED | Kind.TOO_FEW_REPLICAS
             return kind | Kind.TIMED_OUT if took_s >= ACKNOWLEDGE_TIMEOUT_S else kind
         if self.shard is not None:

@@ -16,6 +16,7 @@ from enum import Enum, Flag, auto
 from typing import NamedTuple
 
 from failures.cells import IN_FLIGHT_S, REFUSED_S, RETURN_S, SILENT_S
+from whole_cluster.deployment import copies_for
 from whole_cluster.load import STEPS
 from whole_cluster.outages import is_excused
 from whole_cluster.stalls.scenario import Setup
@@ -46,7 +47,9 @@ class Kind(Flag):
     REFUSED = auto()
     """On a node's own port: MOVED, CLUSTERDOWN and the like."""
     DISORDER = auto()
-    """Half a transaction, or a connection's later write without its earlier one."""
+    """A connection's later write without its earlier one."""
+    TORN = auto()
+    """Half a transaction. Only a loss explains it."""
     TOO_FEW_REPLICAS = auto()
     TIMED_OUT = auto()
     """A durable shard's error after min-replicas-acknowledge-timeout."""
@@ -130,7 +133,7 @@ class Round:
             if fault.cause is Cause.PAUSE:
                 yield from self._of_backoff(fault)
             yield from self._of_failure(fault) if fault.is_failure else self._of_stall(fault)
-            if self.setup.durable:
+            if not self.setup.cache:
                 yield from self._of_durable_shard(fault)
 
     def _of_backoff(self, pause: Fault) -> Iterator[Window]:
@@ -163,7 +166,8 @@ class Round:
         kinds = Kind.DELAY | Kind.TIMED_OUT
         away = {each.machine for each in self._faults_in(fault.shard) if self._costs_a_copy(each)}
         is_cut_off = fault.cause is Cause.PAUSE and fault in self.failures_of_primary(fault.shard)
-        if len(away) >= self.setup.replicas or is_cut_off:
+        size = 1 + self.setup.replicas
+        if size - len(away) < copies_for(self.setup.minimum_copies, size) or is_cut_off:
             kinds |= Kind.TOO_FEW_REPLICAS | Kind.DISORDER
         yield Window(kinds, fault.begin_s, fault.end_s + RETURN_S, shards=frozenset({fault.shard}))
 
@@ -178,7 +182,7 @@ class Round:
 
     def _may_lose_majority(self) -> bool:
         """The voters are the primaries, unless `ctl` has named others."""
-        are_named = self.setup.durable or self.setup.shards == 1
+        are_named = not self.setup.cache or self.setup.shards == 1
         failures = [each for each in self.faults if each.is_failure]
         return len({each.machine for each in failures if are_named or self._may_hit_primary(each)}) > 1
 
@@ -198,7 +202,7 @@ class Round:
 
     def losses(self, allowance_s: float) -> Iterator[Window]:
         """They include the allowance. A durable shard has none, and neither has a stop in good order."""
-        for shard in () if self.setup.durable else range(self.setup.shards):
+        for shard in range(self.setup.shards) if self.setup.cache else ():
             for kill in self.kills_of_successors(shard):  # without an AOF, it may have had the only copy
                 since = kill if self.setup.appendonly else self.failures_of_primary(shard)[0]
                 begin_s = since.begin_s - IN_FLIGHT_S - allowance_s / STEPS
@@ -245,7 +249,8 @@ class Excuses:
 
     def add(self, played: Round, allowance_s: float, end_s: float) -> None:
         windows = [each._replace(end_s=each.end_s + allowance_s) for each in played.windows()]
-        windows += [each._replace(kinds=Kind.LOSS | Kind.DISORDER) for each in played.losses(allowance_s)]
+        kinds = Kind.LOSS | Kind.DISORDER | Kind.TORN
+        windows += [each._replace(kinds=kinds) for each in played.losses(allowance_s)]
         self._windows += [each._replace(end_s=min(each.end_s, end_s)) for each in windows]
         self._windows.sort(key=lambda window: window.begin_s)
         self._allowance_s = allowance_s

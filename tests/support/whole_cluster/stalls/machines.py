@@ -26,6 +26,7 @@ from node.app.forkserver import preload
 from node.app.start import start
 from node.base.garbage_collection import compact_start
 from waiting import wait_until
+from whole_cluster.deployment import directives_for
 from whole_cluster.stalls.excuses import Roles
 from whole_cluster.stalls.scenario import Setup
 
@@ -64,11 +65,10 @@ class Machines(Nodes):
     def _directives(self) -> dict[str, object]:
         directives = super()._directives() | {"enable-debug-command": "yes"}
         directives["rdbcompression"] = "no"  # so that a search of kept files finds their values
-        if self.setup.appendonly:
+        if self.setup.cache and self.setup.appendonly:
             directives["appendonly"] = "yes"
-        if self.setup.durable:
-            directives |= {"appendfsync": "always", "cache": "no"}
-            directives |= {"min-replicas-to-acknowledge": 1} if self.setup.replicas == 1 else {}
+        if self.setup.minimum_copies:
+            directives |= directives_for(self.setup.minimum_copies)
         return directives
 
     def settle(self) -> list[Roles]:
@@ -81,7 +81,7 @@ class Machines(Nodes):
         first, *others = map(self._roles_seen_by, self.network.machines)
         if not first or any(each != first for each in others):
             return None
-        for roles in first if self.setup.durable else ():
+        for roles in () if self.setup.cache else first:
             info = self.call(roles.primary, "CLUSTER", "INFO")
             if not all(self.call(each, "CLUSTER", "MYID") in info for each in roles.members):
                 return None  # it is not on the record yet

@@ -15,8 +15,9 @@ _SETTLING_S = 3.0
 class Setup(NamedTuple):
     shards: int = 3
     replicas: int = 1
-    appendonly: bool = False
-    durable: bool = False
+    cache: bool = False
+    appendonly: bool = True  # only a cache may do without
+    minimum_copies: int = 0  # of a durable write; 0 follows the shard's size
 
 
 class Restart(NamedTuple):
@@ -56,12 +57,14 @@ class Scenario(NamedTuple):
 
 
 _SETUPS = {
-    Setup(): 3,
-    Setup(appendonly=True): 7,
-    Setup(replicas=0, appendonly=True): 1,
-    Setup(shards=1, replicas=2, appendonly=True): 1,
-    Setup(shards=1, replicas=2, appendonly=True, durable=True): 1,
-    Setup(appendonly=True, durable=True): 1,
+    Setup(): 9,
+    Setup(replicas=0): 1,
+    Setup(shards=1, replicas=2): 2,
+    Setup(minimum_copies=2): 1,
+    Setup(cache=True): 3,
+    Setup(cache=True, appendonly=False): 2,
+    Setup(cache=True, replicas=0): 1,
+    Setup(cache=True, shards=1, replicas=2): 1,
 }
 
 

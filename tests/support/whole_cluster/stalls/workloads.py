@@ -318,7 +318,8 @@ class Counters(Workload):
             numbers, read = self._disorders.pop()
             how = "at once" if self._is_atomic else "in that order"
             text = f"{self._reader}: shards {self._order} have {numbers}; {self._writer} writes them {how}"
-            self._reader.report(Kind.DISORDER, text, self.shards, self._writes[min(numbers)], read)
+            kind = Kind.TORN if self._is_atomic else Kind.DISORDER
+            self._reader.report(kind, text, self.shards, self._writes[min(numbers)], read)
         yield from ()
 
 

@@ -72,9 +72,6 @@ class SpreadBank(Bank):
         if self.rng.random() < 0.2:  # outside a transaction, MSET takes another path to the shards
             self._open_accounts(session)
 
-    def _is_exact(self) -> bool:
-        return super()._is_exact() and (self.deployment.setup.one_shard or not self.deployment.may_read_stale)
-
     def finish(self) -> None:
         if not self._is_exact():
             self._open_accounts(self.sessions[-1])

@@ -37,11 +37,9 @@ class Registers(Workload):
 
     def _step(self, session: Session) -> None:
         value = b"%d" % self.next_number()
-        may_be_unconfirmed = self.expects(Effects.REFUSES) and not self.deployment.has_linearizable_reads
-        read = "GETEX" if may_be_unconfirmed else "GET"
         kind, name, *arguments = self.rng.choice(
             [(b"counter", "INCR"), (b"list", "RPUSH", value), (b"register", "SET", value, "GET")] * 2
-            + [(b"register", "GETDEL"), (b"register", read), (b"register", read)]
+            + [(b"register", "GETDEL"), (b"register", "GET"), (b"register", "GET")]
         )
         key = b"%b%d:%b" % (self.rng.choice(self._tags), self._round, kind)
         begin_s = time.monotonic()

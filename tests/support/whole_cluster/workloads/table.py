@@ -89,7 +89,7 @@ class Mirror(Workload):
         for unit, _ in units:
             replies = (b"".join(islice(each, len(unit))) for each in (ours, theirs))
             found = disagreement(unit, *(_NEVER_ACTIVE.sub(b"0", each) for each in replies))
-            assert not found or self.expects(Effects.LOSES) or self.deployment.may_read_stale, (
+            assert not found or self.expects(Effects.LOSES), (
                 f"{shown(found[0])} gets {found[1]!r:.400}, but from one server {found[2]!r:.400}; "
                 f"it is part of: {'; '.join(map(shown, unit))}"
             )
