@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from whole_cluster import history
+from whole_cluster.transactions import Transaction, transaction_faults
 
 NEVER = math.inf
 
@@ -105,4 +106,44 @@ def test_a_list(final: list[bytes], fault: str) -> None:
     operations = made(("RPUSH", b"a", 0, 1, 1), ("RPUSH", b"b", 2, 3, 2), ("RPUSH", b"c", 4, NEVER, None))
     found = list(history.list_faults(operations, final))
     assert fault in "".join(found)
+    assert bool(fault) == bool(found)
+
+
+BOTH = Transaction(b"1", "xy", 0, 9, {"x": (1, b"1"), "y": (1, b"1")})
+UNANSWERED = Transaction(b"1", "xy", 0)
+
+
+def reader(begin_s: float, **lengths: int) -> Transaction:
+    seen = {key: (length, b"1" if length else None) for key, length in lengths.items()}
+    return Transaction(b"reader", "", begin_s, begin_s + 1, seen)
+
+
+TRANSACTIONS = {
+    "reads before and after": ([BOTH, reader(1, x=0, y=0), reader(3, x=1, y=1)], "1", "1", ""),
+    "no reply, and it ran late": ([UNANSWERED, reader(20, x=0, y=0)], "1", "1", ""),
+    "no reply, and it never ran": ([UNANSWERED], "", "", ""),
+    "no reply, and half of it ran": ([UNANSWERED], "1", "", "half a transaction"),
+    "a reply, and half of it ran": ([BOTH], "", "1", "half a transaction"),
+    "a reader sees half": ([BOTH, reader(1, x=1, y=0)], "1", "1", "must precede"),
+    "one reader after another sees half": ([BOTH, reader(1, x=1), reader(3, y=0)], "1", "1", "must precede"),
+    "a stale read": ([BOTH, reader(10, x=0, y=0)], "1", "1", "must precede"),
+    "the shards disagree on the order": (
+        [UNANSWERED, Transaction(b"2", "xy", 0)],
+        "12",
+        "21",
+        "must precede",
+    ),
+    "lost": ([BOTH], "", "", "is lost"),
+    "seen and gone": ([UNANSWERED, reader(1, x=1, y=1)], "", "", "does not hold"),
+    "run twice": ([UNANSWERED], "11", "1", "twice"),
+    "refused, and run": ([], "1", "1", "was refused"),
+}
+
+
+@pytest.mark.parametrize("name", TRANSACTIONS)
+def test_transactions_on_two_lists(name: str) -> None:
+    transactions, x, y, fault = TRANSACTIONS[name]
+    final = {"x": list(map(str.encode, x)), "y": list(map(str.encode, y))}
+    found = "".join(transaction_faults(transactions, final))
+    assert fault in found
     assert bool(fault) == bool(found)
