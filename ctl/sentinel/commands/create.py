@@ -14,7 +14,7 @@ from ctl.core.render.progress import progress_with_notes
 from ctl.errors import UsageError
 from ctl.local.execute.cluster import server_command
 from ctl.local.execute.node_conf import parse_options, with_password
-from ctl.membership.commands.create import (
+from ctl.membership.commands.create_options import (
     DIRECTIVES,
     CreateVerb,
     check_host,

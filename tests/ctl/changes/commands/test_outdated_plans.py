@@ -155,7 +155,7 @@ def test_create_takes_no_node_that_has_joined_a_cluster_during_the_question(
     monkeypatch.setattr(
         "ctl.membership.plan.add_remove.needs_new_id", lambda _: False
     )  # as other tools add it
-    monkeypatch.setattr("ctl.membership.commands.create.confirm", lambda *_, **__: ctl(*add))
+    monkeypatch.setattr("ctl.membership.commands.create_running.confirm", lambda *_, **__: ctl(*add))
     said = ctl("create", str(port + 1), str(port + 2), status=None)
     assert "already in a cluster" in said
     assert send(port, "GET a") == "kept"
