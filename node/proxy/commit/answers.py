@@ -26,6 +26,14 @@ POLL_MS = 5
 _STANDSTILL = StateFlag.LOADING | StateFlag.PAUSED | StateFlag.BUSY
 
 
+class Participant(NamedTuple):
+    """This node in the protocol: its view of the cluster, its messages on the bus, and its shard's table."""
+
+    core: Core
+    notes: Notes
+    table: PreparedParts
+
+
 class Note(NamedTuple):
     """`shard` is the one that is asked. An answer repeats the `number`, and has its `done` in `names`."""
 
@@ -60,15 +68,14 @@ class Answers:
     def __init__(
         self,
         context: NodeContext,
+        participant: Participant,
         *,
-        core: Core,
-        notes: Notes,
-        table: PreparedParts,
         reservations: Reservations,
         replication: Replication,
     ) -> None:
         self._state, self._timers = context.server_state, context.timers
-        self._core, self._notes, self._table, self._reservations = core, notes, table, reservations
+        self._core, self._notes, self._table = participant
+        self._reservations = reservations
         self._replication, self._confirmation = replication, replication.primary.confirmation
         self._held: dict[Member, _Held] = {}
         self._is_polling = False

@@ -21,14 +21,12 @@ from typing import NamedTuple
 
 import trio
 
-from gossip.core import Core
 from gossip.member import Member
 from node.base.timers import Timer
-from node.cluster.notes import Notes
 from node.context import NodeContext
 from node.proxy.commit import entries
-from node.proxy.commit.answers import ANSWER, QUESTION, Answers, Note
-from node.proxy.commit.table import PreparedParts, Undecided
+from node.proxy.commit.answers import ANSWER, QUESTION, Answers, Note, Participant
+from node.proxy.commit.table import Undecided
 
 ROUND_MS = 250
 POLL_S = 0.005
@@ -46,28 +44,21 @@ class Resolver:
     def __init__(
         self,
         context: NodeContext,
+        participant: Participant,
         *,
-        core: Core,
-        notes: Notes,
-        table: PreparedParts,
         answers: Answers,
         lacking: Callable[[], list[Member]],
     ) -> None:
         self._clock, self._timers, self._log = context.clock, context.timers, context.log
-        self._core, self._notes, self._table, self._answers, self._lacking = (
-            core,
-            notes,
-            table,
-            answers,
-            lacking,
-        )
+        self._core, self._notes, self._table = participant
+        self._answers, self._lacking = answers, lacking
         self._questions: dict[bytes, _Question] = {}  # by shard
         self._needed_by: dict[bytes, set[bytes]] = {}  # by mark: the shards that may still be prepared
         self._absent_since_ms: dict[bytes, int] = {}
         self._timer: Timer | None = None
         self.resolved_count = 0
-        notes.on_note.append(self._received)
-        table.on_undecided.append(self.hurry)
+        self._notes.on_note.append(self._received)
+        self._table.on_undecided.append(self.hurry)
 
     def hurry(self) -> None:
         """Call when a part may have become decidable, as when the cluster has changed."""

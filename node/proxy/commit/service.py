@@ -12,7 +12,7 @@ from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.reservations import Reservations
 from node.observe.info import Of, Provider, Size, Sources, only_if
-from node.proxy.commit.answers import Answers
+from node.proxy.commit.answers import Answers, Participant
 from node.proxy.commit.resolver import Resolver
 from node.proxy.commit.running import PartRunner
 from node.proxy.commit.table import PreparedParts
@@ -35,12 +35,9 @@ class AtomicCommit:
         self.table = table = PreparedParts(
             context, core=core, reservations=reservations, propagation=propagation, runner=runner
         )
-        answers = Answers(
-            context, core=core, notes=notes, table=table, reservations=reservations, replication=replication
-        )
-        self.resolver = Resolver(
-            context, core=core, notes=notes, table=table, answers=answers, lacking=lacking
-        )
+        participant = Participant(core, notes, table)
+        answers = Answers(context, participant, reservations=reservations, replication=replication)
+        self.resolver = Resolver(context, participant, answers=answers, lacking=lacking)
         cluster.host.undecided_parts = table.undecided
         cluster.on_note[COMMIT_NOTES] = notes.received
         cluster.on_routes_changed.append(self.resolver.hurry)
