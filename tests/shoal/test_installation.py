@@ -247,6 +247,7 @@ def test_an_installed_shoal_serves_a_cluster(
 
 @pytest.mark.slow
 @pytest.mark.needs("node", "npm", "redis-cli")
+@pytest.mark.usefixtures("default_mode")
 def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path: Path) -> None:
     project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
     pins = tmp_path / "constraints.txt"  # Celery pins an older dateutil, which Shoal accepts too
@@ -263,6 +264,7 @@ def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path:
         cwd=project,
     )
     assert "6 passed" in run(scratch / "pytest", "scenarios.py", cwd=project)
+    assert "6 passed" in run(scratch / "pytest", "kill_scenarios.py", cwd=project)
     assert "8 passed" in run(scratch / "pytest", "command_scenarios.py", cwd=project)
 
 

@@ -7,12 +7,13 @@ runs this file with pytest.
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -25,22 +26,30 @@ from shoal.testing import Cluster
 HERE = Path(__file__).parent
 TIMEOUT_S = 60
 QUIET_S = 0.3
-DURABLE = {"min-replicas-to-acknowledge": 1, "min-replicas-policy": "degrade"}  # a kill loses no job
 
 Double = Callable[[list[int]], list[int]]
 """The job of every application here."""
 
 
 @contextmanager
+def default_cluster() -> Iterator[Cluster]:
+    """Six nodes. The node timeout allows for a busy machine."""
+    with Cluster(proxy=True, config={"cluster-node-timeout": 15_000}) as cluster:
+        assert all(b"durability_mode:durable" in node.call("INFO") for node in cluster.nodes)
+        yield cluster
+
+
+@contextmanager
 def running(*command: str, url: str) -> Iterator[subprocess.Popen[bytes]]:
     """A worker, which must survive."""
     environment = {**os.environ, "QUEUE_URL": url}
-    with subprocess.Popen(command, cwd=HERE, env=environment) as process:
+    with subprocess.Popen(command, cwd=HERE, env=environment, process_group=0) as process:
         try:
             yield process
             assert process.poll() is None
         finally:
-            process.kill()
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
 
 
 @contextmanager
@@ -157,9 +166,8 @@ def kill_between_jobs(cluster: Cluster, *, has_worker: bool) -> None:
     ("application", "database"), [(celery, 1), (rq, 1), (bullmq, 1), (django, 1), (django, 0), (redis_cli, 0)]
 )
 def test_jobs_are_done(application: Callable[..., Iterator[Double]], database: int) -> None:
-    config = {**DURABLE, "cluster-node-timeout": 15_000}
     with (
-        Cluster(replicas=1, proxy=True, config=config) as cluster,
+        default_cluster() as cluster,
         application(f"{cluster.proxy_url}/{database}") as double,
     ):
         work = Work(double)
