@@ -576,12 +576,11 @@ class ClusterSnapshot:
 
     @property
     def mode(self) -> str:
-        """Returns `durable`, `cache` or `partly durable`. Below three nodes, none fails over by itself."""
+        """Returns `durable`, `cache` or `partly durable`."""
         durable = [view.is_durable for view in self.views]
         if not any(durable):
             return "cache"
-        may_lose = len(self.members) > 2 and self.replicas and not self.named_voters
-        return "durable" if all(durable) and not may_lose else "partly durable"
+        return "durable" if all(durable) else "partly durable"
 
     @cached_property
     def is_one_shard(self) -> bool:

@@ -17,15 +17,12 @@ Redis and Valkey skip: one line per node for what it announces, and the slots th
 The time of the last backup is there too, if one was reported: `shoal-backup 1782874800:93600`. So is
 the time that an archive of changes reaches, in milliseconds: `shoal-archived 1782874800000`.
 `shoal-unsharded yes` says that the node's data was written with `cluster-unsharded-databases`.
-`shoal-candidates <id>,…` and `shoal-open-votes <id>:<epoch>,…` list the elections whose results the node
-awaits (`gossip.unrecorded.candidacy`).
-`shoal-winner <history>:<offset>` is what a replica has yet to reach (`gossip.unrecorded.winner_position`).
 `shoal-durable yes` records that the node is no cache.
 
 A cluster that has ever named voters has one more line, with the set (`gossip.voters`) and, if there are any,
-the promise and the proposal of `gossip.voting.voter_change` and the replicas of `gossip.voting.voter_sync`:
+the promise and the proposal of `gossip.voting.voter_change`:
 
-    vars shoal-voters <set> shoal-promised <ballot> shoal-accepted <ballot>:<set> shoal-enrolled <id>:<id>,…
+    vars shoal-voters <set> shoal-promised <ballot> shoal-accepted <ballot>:<set>
 
 The records of durable shards (`gossip.records`) follow it: the node's own, and those it keeps as a voter.
 
@@ -63,7 +60,7 @@ from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from gossip.errors import NodesConfError
-from gossip.messages import NodeFlag, NodeId, Position
+from gossip.messages import NodeFlag, NodeId
 from gossip.node_lines import parse_slots, split_line
 from gossip.records import Register, ShardRecord
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -90,9 +87,6 @@ _BUS_PORT_OFFSET = 10000
 _EPOCH_MAX = 2**64 - 1
 _GIVEN = "shoal-given"
 _WHOLE = "shoal-whole"
-_CANDIDATES = "shoal-candidates"
-_OPEN_VOTES = "shoal-open-votes"
-_WINNER = "shoal-winner"
 _LEAVING = "shoal-leaving"
 _TAKEN = "shoal-taken"
 _BACKUP = "shoal-backup"
@@ -102,24 +96,12 @@ DURABLE_MARK = " shoal-durable yes"
 _VOTERS = "shoal-voters"
 _PROMISED = "shoal-promised"
 _ACCEPTED = "shoal-accepted"
-_ENROLLED = "shoal-enrolled"
 _ANNOUNCED = "vars shoal-announced "
 _RECORD = "vars shoal-record "
 _REGISTER = "vars shoal-register "
 _SLOT = "shoal-slot"
 SLOT_LINE = f"vars {_SLOT} "
-_OWN_VARS = (
-    _GIVEN,
-    _LEAVING,
-    _TAKEN,
-    _WHOLE,
-    _CANDIDATES,
-    _OPEN_VOTES,
-    _WINNER,
-    _BACKUP,
-    _ARCHIVED,
-    _UNSHARDED,
-)
+_OWN_VARS = (_GIVEN, _LEAVING, _TAKEN, _WHOLE, _BACKUP, _ARCHIVED, _UNSHARDED)
 _EPOCHS = {"currentepoch": "currentEpoch", "lastvoteepoch": "lastVoteEpoch"}
 
 
@@ -173,7 +155,7 @@ class SlotChange(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class NodesConf:
     """What a nodes.conf holds; exactly one record has the MYSELF flag. `gossip.state` says what `given`,
-    `leaving`, `taken`, `whole`, `candidates` and `open_votes` mean.
+    `leaving`, `taken` and `whole` mean.
 
     `changes` were appended after the records, in this order.
     """
@@ -185,19 +167,15 @@ class NodesConf:
     leaving: dict[NodeId, SlotSet] = field(default_factory=dict)
     taken: dict[NodeId, SlotSet] = field(default_factory=dict)
     whole: str = ""
-    candidates: frozenset[NodeId] = frozenset()
-    open_votes: tuple[tuple[NodeId, int], ...] = ()
     last_backup: Backup | None = None
     changes: tuple[SlotChange, ...] = ()
     has_unsharded: bool = False
     voter_set: VoterSet = NEVER_NAMED
     promised: int = 0
     accepted: Proposal | None = None
-    enrolled: frozenset[tuple[NodeId, NodeId]] = frozenset()
     archived_until_ms: int = 0
     shard_records: tuple[ShardRecord, ...] = ()
     registers: tuple[Register, ...] = ()
-    winner_position: Position | None = None
     is_durable: bool = False
 
     @property
@@ -235,12 +213,6 @@ def file_of(lines: list[str], conf: NodesConf) -> bytes:
             variables += f" {name} {'/'.join(parts)}"
     if conf.whole:
         variables += f" {_WHOLE} {conf.whole}"
-    if conf.candidates:
-        variables += f" {_CANDIDATES} {','.join(sorted(conf.candidates))}"
-    if conf.open_votes:
-        variables += f" {_OPEN_VOTES} " + ",".join(f"{node}:{epoch}" for node, epoch in conf.open_votes)
-    if conf.winner_position:
-        variables += f" {_WINNER} {conf.winner_position.history}:{conf.winner_position.offset}"
     if conf.last_backup:
         variables += f" {_BACKUP} {conf.last_backup.at_s}:{conf.last_backup.max_age_s}"
     if conf.archived_until_ms:
@@ -259,8 +231,6 @@ def _voters_line(conf: NodesConf) -> str:
         line += f" {_PROMISED} {conf.promised}"
     if conf.accepted:
         line += f" {_ACCEPTED} {conf.accepted.ballot}:{conf.accepted.joint}"
-    if conf.enrolled:
-        line += f" {_ENROLLED} {','.join(map(':'.join, sorted(conf.enrolled)))}"
     return f"{line}\n"
 
 
@@ -345,10 +315,7 @@ def parse(data: bytes) -> NodesConf:
     leaving: dict[NodeId, SlotSet] = {}
     taken: dict[NodeId, SlotSet] = {}
     whole = ""
-    candidates: list[NodeId] = []
-    open_votes: list[tuple[NodeId, int]] = []
     last_backup: Backup | None = None
-    winner_position: Position | None = None
     archived_until_ms = 0
     has_unsharded = False
     records: dict[int, NodeRecord] = {}
@@ -372,9 +339,6 @@ def parse(data: bytes) -> NodesConf:
             leaving |= _parse_by_node(number, variables.pop(_LEAVING, ""))
             taken |= _parse_by_node(number, variables.pop(_TAKEN, ""))
             whole = variables.pop(_WHOLE, "")
-            candidates += [_parse_id(number, n) for n in variables.pop(_CANDIDATES, "").split(",") if n]
-            open_votes += _parse_votes(number, variables.pop(_OPEN_VOTES, ""))
-            winner_position = _parse_position(number, variables.pop(_WINNER, ""))
             last_backup = _parse_backup(number, variables.pop(_BACKUP, ""))
             archived_until_ms = _parse_number(number, "archive time", variables.pop(_ARCHIVED, "0"))
             has_unsharded = variables.pop(_UNSHARDED, "") == "yes"
@@ -398,9 +362,6 @@ def parse(data: bytes) -> NodesConf:
         leaving=leaving,
         taken=taken,
         whole=whole,
-        candidates=frozenset(candidates),
-        open_votes=tuple(open_votes),
-        winner_position=winner_position,
         last_backup=last_backup,
         archived_until_ms=archived_until_ms,
         changes=tuple(changes),
@@ -424,7 +385,7 @@ def _parse_lines[T](lines: list[str], prefix: str, parse_value: Callable[[str], 
 
 
 def _with_voters(conf: NodesConf, number: int, line: str) -> NodesConf:
-    variables = _parse_vars(number, line, (_VOTERS, _PROMISED, _ACCEPTED, _ENROLLED))
+    variables = _parse_vars(number, line, (_VOTERS, _PROMISED, _ACCEPTED))
     ballot, _, joint = variables.get(_ACCEPTED, "0").partition(":")
     accepted_in = _parse_number(number, "ballot", ballot)
     try:
@@ -434,10 +395,8 @@ def _with_voters(conf: NodesConf, number: int, line: str) -> NodesConf:
         raise NodesConfError(number, str(error)) from None
     if accepted and not accepted.joint.follows(voter_set):
         raise NodesConfError(number, "the accepted proposal is not the next stage of the voters")
-    pairs = [each.partition(":") for each in variables.get(_ENROLLED, "").split(",") if each]
-    enrolled = frozenset((_parse_id(number, one), _parse_id(number, other)) for one, _, other in pairs)
     promised = _parse_number(number, "ballot", variables.get(_PROMISED, "0"))
-    return replace(conf, voter_set=voter_set, promised=promised, accepted=accepted, enrolled=enrolled)
+    return replace(conf, voter_set=voter_set, promised=promised, accepted=accepted)
 
 
 def _take_announced(records: dict[int, NodeRecord], announced: dict[int, str]) -> None:
@@ -525,18 +484,6 @@ def _parse_vars(number: int, line: str, known: tuple[str, ...]) -> dict[str, str
         raise NodesConfError(number, f"variable {names_and_values[-1]!r} has no value")
     pairs = zip(names_and_values[::2], names_and_values[1::2], strict=True)
     return {name.lower(): value for name, value in pairs if name.lower() in known}
-
-
-def _parse_votes(number: int, text: str) -> list[tuple[NodeId, int]]:
-    pairs = [each.partition(":") for each in text.split(",") if each]
-    return [(_parse_id(number, node), _parse_number(number, "vote epoch", epoch)) for node, _, epoch in pairs]
-
-
-def _parse_position(number: int, text: str) -> Position | None:
-    if not text:
-        return None
-    history, _, offset = text.partition(":")
-    return Position(0, _parse_number(number, "history", history), _parse_number(number, "offset", offset))
 
 
 def _parse_backup(number: int, text: str) -> Backup | None:

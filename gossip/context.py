@@ -19,7 +19,6 @@ from enum import Enum
 from itertools import chain
 from random import Random
 
-from gossip.completeness import OwnPosition
 from gossip.effects import (
     Effect,
     Local,
@@ -32,7 +31,7 @@ from gossip.effects import (
     RoutesChanged,
 )
 from gossip.member import Link, LinkId, Member, same_shard
-from gossip.messages import MessageType, NodeId, Ping, Position
+from gossip.messages import MessageType, NodeId, Ping
 from gossip.pacing import BusPacer
 from gossip.records import ShardRecord
 from gossip.settings import Host, Settings
@@ -66,6 +65,7 @@ class TimedTask(Enum):
     ELECTION = "election"
     VOTE = "vote"
     VOTERS = "voters"
+    FIRST_VOTERS = "first voters"
     MANUAL_FAILOVER = "manual failover"
     REPLICA_MIGRATION = "replica migration"
     DISPUTE = "dispute"
@@ -106,7 +106,6 @@ class Context:
     ok: bool = False
     served_ms: int = 0  # when we were last a primary in state ok; 0: never. While ok, read it as now.
     manual: ManualFailoverState = field(default_factory=ManualFailoverState)
-    candidacy: int = 0  # the flags of `gossip.unrecorded.candidacy` in our headers
     withholds_until_ms: int = 0  # while a vote for ourselves, or from before our start, may count
     timers: DeadlineHeap[Member | TimedTask] = field(default_factory=DeadlineHeap)
     pace: BusPacer = field(default_factory=BusPacer)
@@ -130,8 +129,6 @@ class Context:
     epoch_held: bool = (
         False  # freezes our config epoch: some of our slots may have a new owner with a greater one
     )
-
-    own_position: OwnPosition = field(default_factory=OwnPosition)
 
     capabilities: int = 0  # as message flags
     leads_epoch: int = 0  # of the record that this process has won
@@ -190,10 +187,6 @@ class Context:
         """Whether we are a primary that may not act as one, because it has restarted or been replaced."""
         return self.me.is_primary and self.record is not None and not self.is_leader
 
-    def position(self) -> Position:
-        """The replication position of our data."""
-        return self.own_position.update(self.me, self.host)
-
     def vote_ends_ms(self, primary: Member) -> int:
         """Until when our last vote for a replica of this primary may count; 0 if there is none."""
         if not primary.voted_ms or primary.voted_epoch < primary.config_epoch:
@@ -202,12 +195,7 @@ class Context:
 
     def may_have_replaced(self, primary: Member) -> bool:
         """Whether a vote of ours may have elected a successor that this primary does not know of."""
-        if self.now_ms < self.vote_ends_ms(primary) or (self.candidacy and same_shard(primary, self.me)):
-            return True
-        return any(
-            epoch > primary.config_epoch and same_shard(self.state.members[node], primary)
-            for node, epoch in self.state.open_votes.items()
-        )
+        return self.now_ms < self.vote_ends_ms(primary)
 
     def withholds_confirmation(self, member: Member) -> bool:
         """Whether we must not confirm this member, should it be back (`gossip.fencing.confirmation`)."""

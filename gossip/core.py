@@ -39,12 +39,11 @@ from gossip.member import Link, LinkId, Member, lineage_from
 from gossip.messages import NOTES, Header, Message, MessageType, Module, NodeFlag, NodeId, Publish
 from gossip.ownership.handover import QuorumQuery
 from gossip.parts import Parts
+from gossip.placement import VOTERS_MIN
 from gossip.records import CommitRule, DataPosition, DurableHost, SavedPosition, ShardRecord
 from gossip.settings import Host, Settings, Sockets
 from gossip.slots import SlotSet
 from gossip.state import Backup, ClusterState
-from gossip.unrecorded.candidacy import awaits_candidate
-from gossip.unrecorded.winner_position import check_caught_up
 
 REST_FRACTION = 20
 
@@ -542,9 +541,6 @@ class Core:
         acknowledgement, and on a leader whenever the answer may have changed.
         """
         ctx = self._ctx
-        if ctx.settings.must_acknowledge:
-            ctx.position()  # notes the stream's epoch, in case the link breaks before our next heartbeat
-            check_caught_up(ctx)
         if not (ctx.me.is_replica or ctx.is_leader) or (whole := ctx.host.whole()) == self.state.whole:
             return
         if self.state.whole or not ctx.is_learner:  # a learner's files may lack what it acknowledged earlier
@@ -572,11 +568,10 @@ class Core:
         return self._parts.copies.may_follow and not (self._ctx.me.doubts or is_held)
 
     def knows_history(self, history: int) -> bool:
-        """Whether this replica may take a new history of its primary. With a `record`, ask for every sync."""
-        if (record := self._ctx.record) is not None:
-            self._ctx.decisions["unrecorded stream refused"] += history != record.history
-            return history == record.history
-        return self._parts.succession.knows_history(history)
+        """Whether this replica may take this history: with a `record`, only the recorded one."""
+        is_known = (record := self._ctx.record) is None or history == record.history
+        self._ctx.decisions["unrecorded stream refused"] += not is_known
+        return is_known
 
     def ping_primary(self, now_ms: int) -> None:
         """Ask for a heartbeat that `knows_history` lacks."""
@@ -589,10 +584,7 @@ class Core:
         """Whether this replica's acknowledgements may count towards confirming writes."""
         if (record := self._ctx.record) is not None and record.is_active:
             return self._ctx.me.is_replica and self.position_to_save() is not None
-        primary, is_asked = self._ctx.me.primary, self._ctx.settings.must_acknowledge
-        if primary is None or primary.failed or awaits_candidate(self._ctx):
-            return False
-        return self._parts.enrolment.done or not is_asked
+        return (primary := self._ctx.me.primary) is not None and not primary.failed
 
     @property
     def leads(self) -> bool:
@@ -600,7 +592,7 @@ class Core:
         if self._ctx.is_recorded:
             is_up = self._ctx.ok or self.holds_requests or self.down is DownReason.UNCOVERED
             return self._ctx.is_leader and is_up
-        return self._ctx.ok and (self._ctx.manual.paused or not awaits_candidate(self._ctx))
+        return self._ctx.ok
 
     # the durable mode (`gossip.durable`)
 
@@ -608,6 +600,12 @@ class Core:
     def record(self) -> ShardRecord | None:
         """Our shard's record, if it is reserved or active."""
         return self._ctx.record
+
+    @property
+    def elects_any_replica(self) -> bool:
+        """Whether failovers follow Redis's rule, and so can lose writes. Two nodes have none."""
+        state = self.state
+        return not state.has_named_voters and state.has_replicas and len(state.members) >= VOTERS_MIN
 
     @property
     def commit_rule(self) -> CommitRule:

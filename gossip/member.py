@@ -18,12 +18,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from gossip.messages import Dialect, Extensions, Header, MessageFlag, NodeFlag, NodeId, Position
+from gossip.messages import Dialect, Extensions, Header, MessageFlag, NodeFlag, NodeId
 from gossip.slots import SlotSet
 
 LinkId = int
 NO_SLOTS = SlotSet()
-NOWHERE = Position()
 SILENT_PONGS = 3
 LINEAGE_MAX = (1 << 24) - 1
 
@@ -138,7 +137,7 @@ class Member:
     orphaned_ms: int = 0
     offset: int = 0
     offset_ms: int = 0
-    position: Position = NOWHERE
+    is_durable: bool = False
     required: RequiredOffset | None = None  # by this primary
     warned_of: RequiredOffset | None = None  # what we have told this candidate that it lacks
     silent_pongs: int = 0
@@ -153,7 +152,6 @@ class Member:
     keeps_records: bool | None = None  # whether it supports `gossip.durable`; None until it has spoken
     voters_tag: int = 0  # the stage of the voter set in its last header
     heartbeat_tag: int = 0  # and in its last heartbeat
-    last_request: tuple[int, Position] = (0, NOWHERE)  # for votes: its epoch, and the position then
 
     searches: bool = False  # whether it takes part in `gossip.bus.silence`
     acknowledged_ms: int = 0  # when its machine was last known to answer (`gossip.bus.silence`)

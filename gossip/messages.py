@@ -56,10 +56,6 @@ class NodeFlag:
     LIGHT_MODULE_SUPPORTED = 4096
 
 
-REPLICAS_MAX = 255
-"""The greatest replica count that a header can carry."""
-
-
 class MessageFlag:
     """The first byte of the header's message flags."""
 
@@ -68,27 +64,6 @@ class MessageFlag:
     EXT_DATA = 4  # extensions follow the gossip section
     SEARCHES = 8  # Shoal's: the sender takes part in `gossip.bus.silence`
     KEEPS_RECORDS = 16  # Shoal's: the sender supports `gossip.durable`
-    OPEN_VOTE = 32  # Shoal's: this PONG does not count towards the receiver's enrolment
-    STANDING = (
-        64  # Shoal's: the sender may be elected, and will report the result (`gossip.unrecorded.candidacy`)
-    )
-    TAKING_OVER = 128  # Shoal's: the sender may be elected on its primary's pause
-
-
-class Position(NamedTuple):
-    """How far a node's data goes: `offset` within the replication history with id `history` (0: none), which
-    started with the election in `epoch` (0: unknown). See `gossip.completeness`.
-    """
-
-    epoch: int = 0
-    history: int = 0
-    offset: int = 0
-
-    def covers(self, other: Position) -> bool:
-        """Whether this position includes every confirmed write that `other` has."""
-        if self.history == other.history != 0:
-            return self.offset >= other.offset
-        return self.epoch > other.epoch > 0
 
 
 class Header(NamedTuple):
@@ -96,8 +71,7 @@ class Header(NamedTuple):
 
     `replica_of` is "" for a primary. `ip` is "" when the receiver should use the address it sees. `state_ok`
     is the sender's cluster_state. `slots` and `config_epoch` are those of the sender's shard (a replica
-    repeats its primary's). Where writes are confirmed, `history` and `history_epoch` give the sender's
-    `Position`, and `replicas` counts its primary's replicas, the sender included. `run` identifies the
+    repeats its primary's). `is_durable` says that the sender is no cache. `run` identifies the
     sender's process (0: not sent), see `gossip.bus.duplicate_ids`. For `unproven` and `doubts`, see
     `gossip.elections.succession`; for `lineage` (0: not sent), `gossip.elections.failover`. `voters_tag` is
     `VoterSet.tag`, or 0 from a server that does not support named voters.
@@ -116,10 +90,8 @@ class Header(NamedTuple):
     plain_port: int = 0
     state_ok: bool = True
     message_flags: int = 0
-    history: int = 0
-    history_epoch: int = 0
+    is_durable: bool = False
     run: int = 0
-    replicas: int = 0
     unproven: bool = False
     doubts: bool = False
     lineage: int = 0
@@ -271,10 +243,9 @@ class VoterStep(IntEnum):
 
 
 class MemberView(NamedTuple):
-    """A member's claim, or else the primary that it replicates, as the sender knows it."""
+    """A member's claim, as the sender knows it."""
 
     entry: GossipEntry
-    replica_of: NodeId
     config_epoch: int
     slots: SlotSet
 

@@ -59,9 +59,6 @@ def dump(state: ClusterState) -> bytes:
         leaving=leaving,
         taken=taken,
         whole=state.whole,
-        candidates=state.candidates,
-        open_votes=tuple(state.open_votes.items()),
-        winner_position=state.winner_position,
         last_backup=state.last_backup,
         archived_until_ms=state.archived_until_ms,
         has_unsharded=state.has_unsharded,
@@ -69,7 +66,6 @@ def dump(state: ClusterState) -> bytes:
         voter_set=state.voter_set,
         promised=state.promised,
         accepted=state.accepted,
-        enrolled=state.enrolled,
         shard_records=tuple(state.records.values()),
         registers=tuple(state.registers.values()),
     )
@@ -186,10 +182,6 @@ def load(data: bytes, now_ms: int, rng: Random) -> ClusterState:
     state.merge_registers(conf.registers)
     state.voter_set = conf.voter_set
     state.promised, state.accepted = conf.promised, conf.accepted
-    state.candidates = conf.candidates.intersection(members)
-    state.open_votes = {node: epoch for node, epoch in conf.open_votes if node in members}
-    state.winner_position = conf.winner_position
-    state.enrolled = frozenset(each for each in conf.enrolled if each[0] in members)
     state.last_vote_epoch = conf.last_vote_epoch
     state.current_epoch = conf.current_epoch
     # Only an edited file has a current epoch below a member's; it must not make us propose a used epoch.

@@ -41,7 +41,7 @@ from gossip.ownership.split_shard import SplitShard
 from gossip.reception import Receiver
 from gossip.records import DurableHost
 from gossip.settings import Settings, Sockets
-from gossip.unrecorded.enrolment import Enrolment
+from gossip.voting.first_voters import FirstVoters
 from gossip.voting.voter_change import VoterChange
 from gossip.voting.voter_sync import VoterSync
 
@@ -67,9 +67,8 @@ class Parts:
         self.copies = DuplicateIds(ctx, self.outgoing, self.links)
         self.handshake = Handshake(ctx, self.links, self.copies)
         self._manual = ManualFailover(ctx, self.outgoing)
-        self.enrolment = Enrolment(ctx, self.outgoing)
         self.lag = ReplicaLag(ctx, self.outgoing)
-        self._roles = RoleChanges(ctx, self.outgoing, self._manual, self.enrolment, self.lag)
+        self._roles = RoleChanges(ctx, self.outgoing, self._manual, self.lag)
         presence = LivenessCheck(ctx)
         self._voter = Voter(ctx, self.outgoing, presence, self.copies, self.lag)
         self.candidate = Candidate(
@@ -131,6 +130,7 @@ class Parts:
             voter=self._voter,
             copies=self.copies,
         )
+        self._first_voters = FirstVoters(ctx, self.voter_change)
         self.admin = Admin(
             ctx,
             outgoing=self.outgoing,
@@ -171,7 +171,6 @@ class Parts:
             handshake=self.handshake,
             gossip_section=GossipSection(ctx, self.detector, self.handshake),
             manual=self._manual,
-            enrolment=self.enrolment,
             lag=self.lag,
             voter=self._voter,
             candidate=self.candidate,
@@ -200,6 +199,7 @@ class Parts:
             TimedTask.ELECTION: self.candidate.proceed,
             TimedTask.VOTE: self._voter.proceed,
             TimedTask.VOTERS: self.voter_change.proceed,
+            TimedTask.FIRST_VOTERS: self._first_voters.look,
             TimedTask.MANUAL_FAILOVER: self._manual.proceed,
             TimedTask.REPLICA_MIGRATION: self._migration.check,
             TimedTask.DISPUTE: self.copies.proceed,
@@ -222,8 +222,6 @@ class Parts:
         self._stay_awake()
         self.voter_change.restart()
         self._confirmation.begin(paused=False)
-        if ctx.me.is_replica:
-            self.enrolment.begin()
         self.apply_consequences()
 
     def reconfigure(self, settings: Settings) -> None:
@@ -231,11 +229,11 @@ class Parts:
         ctx = self._ctx
         ctx.settings = settings
         self._state.lead_with(tls=settings.tls_first)
-        before = record_of(self._state, ctx.me), ctx.capabilities
+        before = record_of(self._state, ctx.me), ctx.capabilities, ctx.me.is_durable
         self._announce()
         self.silence.reconfigure()
         # In a large cluster, heartbeats take minutes to reach all nodes.
-        if (record_of(self._state, ctx.me), ctx.capabilities) != before:
+        if (record_of(self._state, ctx.me), ctx.capabilities, ctx.me.is_durable) != before:
             self.outgoing.broadcast_pong()
         for member in self._state.members.values():
             if not member.myself:
@@ -257,6 +255,7 @@ class Parts:
         me.client_port, me.client_tls_port = settings.announce_client_port, settings.announce_client_tls_port
         me.availability_zone = settings.availability_zone
         me.no_failover = settings.replica_no_failover
+        me.is_durable = settings.minimum_copies > 0 and self.durable is not None
 
     def pass_time(self, now_ms: int) -> bool:
         """Set the time; returns whether it jumped so far that this node may have been replaced."""
@@ -326,8 +325,6 @@ class Parts:
             self.durable.voters_changed()
         if self._confirmation.active:
             self._confirmation.ask()
-        if self._ctx.me.is_replica and not self.enrolment.done:
-            self.enrolment.begin()
 
     def _only_wake(self) -> None:
         """Does nothing: the timer only wakes the core."""
@@ -342,6 +339,7 @@ class Parts:
         """
         self._heartbeats.proceed()
         self.lag.look()
+        self._first_voters.look()
         self.silence.resume()
         if self._ctx.is_large:
             self._stay_awake()

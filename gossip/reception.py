@@ -46,7 +46,6 @@ from gossip.messages import (
     Module,
     NodeFlag,
     Ping,
-    Position,
     Publish,
     RecordMessage,
     Update,
@@ -56,8 +55,6 @@ from gossip.messages import (
 from gossip.ownership.claims import SlotClaims
 from gossip.ownership.handover import SlotHandover
 from gossip.ownership.lost_claims import LostClaims
-from gossip.unrecorded.candidacy import add_candidate, drop_candidate, has_open_vote
-from gossip.unrecorded.enrolment import Enrolment
 from gossip.voters import NEVER_NAMED
 from gossip.voting.voter_change import VoterChange
 from gossip.voting.voter_sync import VoterSync
@@ -78,7 +75,6 @@ class Receiver:
     handshake: Handshake
     gossip_section: GossipSection
     manual: ManualFailover
-    enrolment: Enrolment
     lag: ReplicaLag
     voter: Voter
     candidate: Candidate
@@ -111,8 +107,6 @@ class Receiver:
         if sender is not None and (link.inbound or sender is link.member):
             if header is not None:
                 self._observe(sender, header)
-                if header.message_flags & MessageFlag.STANDING and link.inbound and ctx.me.is_replica:
-                    add_candidate(ctx, sender, header)
             self.heard(sender, ctx.now_ms)
         if isinstance(message, Ping):
             self._heartbeat(link, sender, message)
@@ -173,13 +167,12 @@ class Receiver:
             self.outgoing.learn_dialect(sender, header.flags)
         self.epochs.observe(sender, header)
         sender.says_ok, sender.voters_tag = header.state_ok, header.voters_tag
+        sender.is_durable = header.is_durable
         sender.keeps_records = bool(header.message_flags & MessageFlag.KEEPS_RECORDS)
         sender.searches = bool(header.run and header.message_flags & MessageFlag.SEARCHES)
         if sender.run in (None, header.run):  # the process at its address
             sender.unproven, sender.doubts = header.unproven, header.doubts
             sender.lineage = None if header.replica_of else header.lineage or lineage_from(header.run)
-            if header.history:
-                sender.position = Position(header.history_epoch, header.history, header.offset)
         if bool(header.offset) != bool(sender.offset):
             self.ctx.version += 1
         sender.offset = header.offset
@@ -201,9 +194,7 @@ class Receiver:
             if sender is None and ping.type is MessageType.MEET:
                 self.handshake.met(link, header)
                 self.introductions.expect()
-            if self.ctx.state.open_votes and has_open_vote(self.ctx, header):
-                self.outgoing.answer_with_open_vote(link)
-            elif not (sender and sender.newcomer and self.introductions.welcome(link, sender)):
+            if not (sender and sender.newcomer and self.introductions.welcome(link, sender)):
                 self.outgoing.answer(link, ping)
         if not link.inbound:
             member = link.member
@@ -262,17 +253,12 @@ class Receiver:
         self.gossip_section.listen(sender, ping)
         if sender.is_replica and sender.primary is None:  # the gossip may have introduced its primary
             self.claims.learn_role(sender, header)
-        state, sender.heartbeat_tag = self.ctx.state, header.voters_tag
-        if state.enrolled and not state.is_other_stage(header.voters_tag) and state.drop_enrolled(sender):
-            self.ctx.save_news(sender)
-        if (state.candidates or state.open_votes) and link.inbound:
-            drop_candidate(self.ctx, sender, header)
+        sender.heartbeat_tag = header.voters_tag
         if ping.extensions.shard_id == self.ctx.me.shard_id:
             self.claims.heard_from_own_shard(sender)
         self.gossip_section.read_extensions(sender, ping.extensions)
         if ping.type is MessageType.PONG and not link.inbound and sender.node_id in self.ctx.state.members:
             self.confirmation.answered(sender, link, ping)
-            self.enrolment.answered(sender, link, header)
             self.handover.answered(sender, link)
 
     def _from_member(self, link: Link, sender: Member, message: Message) -> None:
@@ -289,8 +275,8 @@ class Receiver:
                 self.voter.asked(sender, header)
             case AuthAck(header=header):
                 self.candidate.voted(sender, header)
-            case ManualFailoverStart(header=header):
-                self.manual.requested(link, sender, header)
+            case ManualFailoverStart():
+                self.manual.requested(link, sender)
             case Publish(channel=channel, payload=payload, sharded=sharded):
                 self.ctx.local.append(Deliver(channel, payload, sharded))
             case Module(module_id=module_id, payload=payload) if module_id in NOTE_TOPICS:

@@ -100,7 +100,7 @@ class Settings:
 
     @property
     def confirming_replicas(self) -> int:
-        """How many replicas are certain to have every acknowledged write."""
+        """How many replicas a write waits for while its shard has no active record."""
         return 0 if self.may_degrade else self.must_acknowledge
 
     @property

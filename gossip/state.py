@@ -26,7 +26,7 @@ from random import Random
 from typing import NamedTuple
 
 from gossip.member import NO_SLOTS, Member, same_shard
-from gossip.messages import NodeId, Position
+from gossip.messages import NodeId
 from gossip.records import Register, ShardRecord
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.voters import NEVER_NAMED, PRIMARIES, Proposal, VoterSet
@@ -80,12 +80,6 @@ class ClusterState:
         self.has_named_voters = False
         self.promised = 0  # this ballot and the proposal are our part in `gossip.voting.voter_change`
         self.accepted: Proposal | None = None
-        self.candidates: frozenset[NodeId] = frozenset()  # that rely on us: `gossip.unrecorded.candidacy`
-        self.open_votes: dict[NodeId, int] = {}  # epochs by candidate, likewise
-        self.winner_position: Position | None = None  # that we have yet to reach
-        self.enrolled: frozenset[tuple[NodeId, NodeId]] = (
-            frozenset()
-        )  # replica, primary: `gossip.voting.voter_sync`
         self.records: dict[str, ShardRecord] = {}  # the latest chosen one of each shard that we have been in
         self.registers: dict[str, Register] = {}  # by shard: what we keep as a voter
         self.forgotten: dict[NodeId, int] = {}
@@ -131,9 +125,6 @@ class ClusterState:
                     del open_slots[slot]
         self.leaving.pop(member, None)
         self.taken.pop(member, None)
-        self.drop_enrolled(member)
-        self.candidates -= {member.node_id}
-        self.open_votes.pop(member.node_id, 0)
         del self.members[member.node_id]
         self._order.remove(member)
         for other in self._order:
@@ -182,6 +173,10 @@ class ClusterState:
         return self._slot_owners
 
     # roles
+
+    @property
+    def has_replicas(self) -> bool:
+        return self._replica_count > 0
 
     @property
     def my_primary(self) -> Member | None:
@@ -419,17 +414,6 @@ class ClusterState:
                 self._voter_set.named.union(each.node_id for each in self.voters()) - lost
             )
         return bool(lost) and self.size - len(lost) < self.quorum
-
-    def count_replicas(self, primary: Member) -> int:
-        """How many replicas may have confirmed the primary's writes, by our view or that of former voters."""
-        reported = {replica for replica, followed in self.enrolled if followed == primary.node_id}
-        return len(reported.union(each.node_id for each in primary.replicas))
-
-    def drop_enrolled(self, member: Member) -> bool:
-        """Drop other nodes' reports of the member's primary; returns whether there were any."""
-        reports = {each for each in self.enrolled if each[0] == member.node_id}
-        self.enrolled -= reports
-        return bool(reports)
 
     # epochs
 

@@ -4,7 +4,7 @@ All integers are big endian. A frame has one of two shapes, distinguished by the
 
     full header, 2256 bytes:  "RCmb" · length · version · port · type · gossip count · current epoch ·
                               config epoch · offset · sender · slots · replica of · ip · extension count ·
-                              history epoch · history · run · replicas · unproven · doubts · lineage ·
+                              is durable · 15 unused · run · 1 unused · unproven · doubts · lineage ·
                               plain port · bus port · flags · state · message flags · voters tag
     light header, 16 bytes:   "RCmb" · length · version · 2 reserved · type · 2 reserved
 
@@ -18,12 +18,12 @@ What follows the full header depends on the type:
     MODULE                module id · payload length · type · payload
     AUTH and MFSTART      nothing
 
-The fields from history epoch to lineage, and the voters tag, are our additions, in bytes that Redis reserves
+The fields from is durable to lineage, and the voters tag, are our additions, in bytes that Redis reserves
 and zeroes. A `VoterMessage` is a MODULE frame with the id "ShoalVot", its step as the type, and this payload:
 
     is reply · ballot · proposal's ballot · members · voter set, as NUL-terminated text ·
     the proposal and a space before each register, likewise ·
-    for each member of the view: gossip entry · replica of · config epoch · range count · slot ranges
+    for each member of the view: gossip entry · 40 unused · config epoch · range count · slot ranges
 
 A `RecordMessage` has the id "ShoalRec", and this payload:
 
@@ -103,7 +103,7 @@ VERSION = 1
 LIGHT_BIT = 0x8000
 
 _PREFIX = Struct("!4sIHHHH")
-_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sHQQQB??3sHHHBBH")
+_HEADER = Struct("!4sIHHHHQQQ40s2048s40s46sH?15xQx??3sHHHBBH")
 _GOSSIP = Struct("!40sII46sHHHH2x")
 _EXTENSION = Struct("!IH2x")
 _FORGOTTEN = Struct("!40sQ")
@@ -113,7 +113,7 @@ _PUBLISH = Struct("!II")
 _MODULE = Struct("!QIB")
 _VOTERS = Struct("!?QQI")
 _RECORD = Struct("!40s?Q?QHQQQ7?")
-_VIEW = Struct("!40sQH")
+_VIEW = Struct("!40xQH")
 _RANGE = Struct("!HH")
 _RECORD_MODULE = int.from_bytes(b"ShoalRec")
 _VOTERS_MODULE = int.from_bytes(b"ShoalVot")
@@ -207,11 +207,11 @@ def _encode_record(message: RecordMessage) -> bytes:
 
 def _encode_view(view: Iterable[MemberView]) -> bytes:
     parts: list[bytes] = []
-    for entry, replica_of, config_epoch, slots in view:
+    for entry, config_epoch, slots in view:
         ranges = [_RANGE.pack(*each) for each in slots.ranges()]
         parts += [
             *_encode_gossip([entry]),
-            _VIEW.pack(replica_of.encode(), config_epoch, len(ranges)),
+            _VIEW.pack(config_epoch, len(ranges)),
             *ranges,
         ]
     return b"".join(parts)
@@ -259,10 +259,8 @@ def _full_frame(
         _id_bytes(header.replica_of) if header.replica_of else _NO_ID,
         _ip_bytes(header.ip),
         extension_count,
-        header.history_epoch,
-        header.history,
+        header.is_durable,
         header.run,
-        header.replicas,
         header.unproven,
         header.doubts,
         header.lineage.to_bytes(3),
@@ -402,10 +400,8 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
         replica_of,
         ip,
         extension_count,
-        history_epoch,
-        history,
+        is_durable,
         run,
-        replicas,
         unproven,
         doubts,
         lineage,
@@ -419,8 +415,7 @@ def _decode_header(frame: bytes) -> tuple[Header, int, int]:
     header = _make(Header, (
         _id(sender), flags, current_epoch, config_epoch, offset, _slots_decoder(sender)(slots),
         "" if replica_of == _NO_ID else _id(replica_of), _ip(ip), port, bus_port, plain_port, state == 0,
-        message_flags, history, history_epoch, run, replicas, unproven, doubts, int.from_bytes(lineage),
-        voters_tag,
+        message_flags, is_durable, run, unproven, doubts, int.from_bytes(lineage), voters_tag,
     ))  # fmt: skip
     return header, gossip_count, extension_count
 
@@ -599,10 +594,10 @@ def _decode_view(data: memoryview) -> Iterator[MemberView]:
     start = _GOSSIP.size + _VIEW.size
     while data:
         (entry,) = _decode_gossip(data[: _GOSSIP.size])
-        replica_of, config_epoch, count = _VIEW.unpack_from(data, _GOSSIP.size)
+        config_epoch, count = _VIEW.unpack_from(data, _GOSSIP.size)
         end = start + count * _RANGE.size
         slots = SlotSet.from_ranges(_RANGE.unpack_from(data, at) for at in range(start, end, _RANGE.size))
-        yield MemberView(entry, "" if replica_of == _NO_ID else _id(replica_of), config_epoch, slots)
+        yield MemberView(entry, config_epoch, slots)
         data = data[end:]
 
 

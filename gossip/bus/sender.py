@@ -15,9 +15,8 @@ from collections.abc import Iterable, Sequence
 from gossip.bus.selection import RANDOM_ENTRIES, select
 from gossip.context import Context, TimedTask
 from gossip.effects import Send
-from gossip.member import NO_SLOTS, NOWHERE, Link, Member, same_shard
+from gossip.member import Link, Member, same_shard
 from gossip.messages import (
-    REPLICAS_MAX,
     Dialect,
     Extensions,
     ForgottenNode,
@@ -79,14 +78,9 @@ class Sender:
         ctx = self._ctx
         me, settings, primary = ctx.me, ctx.settings, ctx.me.primary
         stands_for = primary or me
-        flags = MessageFlag.EXT_DATA | ctx.capabilities | ctx.candidacy | message_flags
+        flags = MessageFlag.EXT_DATA | ctx.capabilities | message_flags
         if ctx.manual.paused and not ctx.host.has_pending_writes():
             flags |= MessageFlag.PAUSED
-        position, replicas = NOWHERE, 0
-        if settings.must_acknowledge:
-            position = ctx.position()
-            if primary is not None and not settings.may_degrade:
-                replicas = min(len(primary.replicas), REPLICAS_MAX)
         offset = ctx.host.offset()
         if primary is not None and not offset:
             self._said_no_data_ms = ctx.now_ms
@@ -94,8 +88,7 @@ class Sender:
             me.node_id, me.flags | UNDERSTOOD, ctx.state.current_epoch, stands_for.config_epoch, offset,
             stands_for.slots, "" if primary is None else primary.node_id,
             settings.announce_ip, me.port, me.bus_port, me.plain_port, ctx.ok, flags,
-            position.history, position.epoch, ctx.run, replicas, me.unproven, me.doubts, me.lineage or 0,
-            ctx.state.voters_tag,
+            me.is_durable, ctx.run, me.unproven, me.doubts, me.lineage or 0, ctx.state.voters_tag,
         ))  # fmt: skip
 
     def ping(self, link: Link | None, kind: MessageType = MessageType.PING, *, brief: bool = False) -> None:
@@ -109,10 +102,6 @@ class Sender:
             self.greet(link, MessageType.PONG)
         else:
             self.tell([link], select(self._ctx, link.member, brief=False, asked=ping.gossip))
-
-    def answer_with_open_vote(self, link: Link) -> None:
-        """Send a PONG that does not count towards the receiver's enrolment."""
-        self.tell([link], select(self._ctx, link.member, brief=False), flags=MessageFlag.OPEN_VOTE)
 
     def greet(self, link: Link, kind: MessageType) -> None:
         """Send a brief heartbeat. In a large cluster, those of one batch of effects share their gossip, and
@@ -215,14 +204,12 @@ class Sender:
     # content
 
     def view(self) -> tuple[MemberView, ...]:
-        """Every claim and every replica that we know of."""
+        """Every claim that we know of."""
         state = self._ctx.state
-        known = [(each, "", each.slots - state.unclaimed) for each in state.slot_owners()]
-        known += [(each, each.primary.node_id, NO_SLOTS) for each in state.members.values() if each.primary]
-        known += [(state.members[replica], primary, NO_SLOTS) for replica, primary in sorted(state.enrolled)]
+        owners = state.slot_owners()
         return tuple(
-            MemberView(gossip_entries([each])[0], primary, each.config_epoch, slots)
-            for each, primary, slots in known
+            MemberView(entry, each.config_epoch, each.slots - state.unclaimed)
+            for each, entry in zip(owners, gossip_entries(owners), strict=True)
         )
 
     def _extensions(self, dialect: int) -> Extensions:

@@ -82,7 +82,15 @@ class RecordKeeper:
         if self._newer_owners(sender, header):
             self._ctx.decisions["outdated claim refused"] += 1
             return False
-        return record.is_active or not self._ctx.may_have_replaced(sender)
+        return record.is_active or not self._has_open_vote(sender)
+
+    def _has_open_vote(self, primary: Member) -> bool:
+        """Whether a vote of ours by Redis's rule may still count, or have elected a silent replica."""
+        ctx = self._ctx
+        if ctx.may_have_replaced(primary) or ctx.now_ms < ctx.withholds_until_ms:
+            return True
+        has_silent = any(each.unreachable or not (each.reached or each.myself) for each in primary.replicas)
+        return has_silent and ctx.state.last_vote_epoch > primary.config_epoch
 
     def _newer_owners(self, sender: Member, header: Header) -> list[Member]:
         state = self._ctx.state
@@ -99,6 +107,6 @@ class RecordKeeper:
             if same_shard(each, sender) and each not in owners and each.slots - header.slots
         ]
         return tuple(
-            MemberView(entry, "", each.config_epoch, each.slots - state.unclaimed)
+            MemberView(entry, each.config_epoch, each.slots - state.unclaimed)
             for each, entry in zip(owners, gossip_entries(owners), strict=True)
         )

@@ -26,7 +26,6 @@ from gossip.messages import NodeId, RecordMessage, RecordStep
 from gossip.ownership.claims import SlotClaims
 from gossip.ownership.handover import SlotHandover
 from gossip.records import CommitRule, DurableHost, ShardRecord
-from gossip.unrecorded.candidacy import awaits_candidate
 
 _WITHOUT_RECORD = CommitRule()
 _NEVER = CommitRule(in_sync=frozenset(), needed=1)
@@ -152,7 +151,7 @@ class DurableProtocol:
 
     def _answered(self, voter: Member, reply: RecordMessage) -> None:
         ctx = self._ctx
-        for entry, _, config_epoch, slots in reply.view:
+        for entry, config_epoch, slots in reply.view:
             if (owner := ctx.state.members.get(entry.node)) and not owner.myself and not ctx.is_leader:
                 self._claims.merge(owner, config_epoch, slots)
         if reply.shard != ctx.me.shard_id:
@@ -254,11 +253,11 @@ class DurableProtocol:
             ctx.timers.by(TimedTask.RECORD, ctx.now_ms + LOOK_MS)
 
     def _may_reserve(self) -> bool:
-        """Whether we confirm writes by the rules for shards without a record, and every node can keep one."""
+        """Whether we serve with the replicas that a write needs, and every node can keep a record."""
         ctx = self._ctx
         if not (ctx.me.is_primary and ctx.settings.minimum_copies and self._health.in_touch):
             return False
-        if ctx.me.unproven or ctx.manual.active or awaits_candidate(ctx):
+        if ctx.me.unproven or ctx.manual.active:
             return False
         has_replicas = ctx.host.replicas_in_step() + 1 >= ctx.settings.minimum_copies
         return has_replicas and all(each.keeps_records or each.failed for each in ctx.state.others())

@@ -82,7 +82,6 @@ class OwnShard:
         ctx.save(fsync=True)
         ctx.recheck()
         if record.is_active:
-            ctx.state.candidates = frozenset()
             if before is None or (before.in_sync, before.minimum) != (record.in_sync, record.minimum):
                 text = f"The shard's in-sync nodes are now {', '.join(sorted(record.in_sync))}"
                 ctx.log(LogLevel.NOTICE, f"{text}. A write needs {record.minimum} or more.")

@@ -4,8 +4,8 @@ The voter's rules (`Voter`; `gossip.voters` says who is one). It votes once per 
 older than its current one. It votes only for a replica whose primary has failed, or on FORCE_ACK (a manual
 failover). It does not vote for a second replica of the same primary within two node timeouts, so that the
 winner has time to announce itself (unless the primary has been re-elected since). It refuses a replica whose
-claim to any slot is older than the owner's config epoch and, where writes are confirmed, a replica that knows
-fewer siblings than the voter does (`gossip.unrecorded.enrolment`). The vote is on disk before it is sent.
+claim to any slot is older than the owner's config epoch, and one whose shard has a record (`gossip.durable`).
+The vote is on disk before it is sent.
 While the primary still answers the voter, the vote is postponed; it is given once the primary stops
 answering, if still needed (the request may arrive before the voter notices that its link to the dead primary
 is closed). It is also postponed for a replica that is behind (`gossip.elections.lag`).
@@ -55,17 +55,12 @@ the purposes of that delay as follows:
 Offsets are comparable only within one history. A node that was made a replica of the failed primary but never
 received its stream may have the history of an earlier, replaced primary. It ranks after its siblings.
 
-Where replicas confirm writes, offsets decide not only who goes first but who may stand at all
-(`gossip.completeness`), unless the operator prefers a shard that may have lost some writes
-(`may_degrade`).
-
 An attempt without a majority expires after max(2 * node timeout, 2000) ms, and the next one starts after
 twice that. A replica does not stand if it never had its shard's data, if it has been cut off from its primary
 for more than `replica_validity_factor` node timeouts, or if it received writes that it cannot apply and so
 knows to be missing. Data belongs to a shard, not to one primary: a replica that has just switched to a new
-primary can replace it, should it die at once. So can a restarted replica that has not reached its primary, if
-every write needs confirmation by all replicas and its files hold what it acknowledged. A manual failover
-accepts any data, including stale data and data that a restarted replica loaded from its files.
+primary can replace it, should it die at once. A manual failover accepts any data, including stale data and
+data that a restarted replica loaded from its files.
 
 Source: the Redis cluster specification, "Replica election and promotion", "Masters reply to replica vote
 request", "Replica rank".
@@ -86,7 +81,6 @@ from gossip.elections.presence import LivenessCheck
 from gossip.epochs import Epochs
 from gossip.member import Member
 from gossip.messages import (
-    REPLICAS_MAX,
     AuthAck,
     AuthRequest,
     Fail,
@@ -98,8 +92,6 @@ from gossip.messages import (
 )
 from gossip.records import ShardRecord
 from gossip.settings import StreamState
-from gossip.unrecorded.fitness import SiblingPoll, has_all_confirmed, may_contest, may_lack_writes
-from gossip.unrecorded.winner_position import check_caught_up, is_behind_winner
 
 RANK_DELAY_MS = 500
 SHARD_DELAY_MS = 100
@@ -163,7 +155,7 @@ class Voter:
             self._postponed = candidate, header
             ctx.timers.by(TimedTask.VOTE, ctx.now_ms + LOOK_PERIOD_MS)
         else:
-            self._vote(candidate, header)
+            self._vote(candidate)
 
     def proceed(self) -> None:
         """Give the postponed vote once nothing prevents it."""
@@ -175,7 +167,7 @@ class Voter:
         elif self._why_wait(candidate, header):
             self._ctx.timers.by(TimedTask.VOTE, self._ctx.now_ms + LOOK_PERIOD_MS)
         else:
-            self._vote(candidate, header)
+            self._vote(candidate)
 
     def _why_wait(self, candidate: Member, header: Header) -> str:
         """Why the vote is postponed, "" if it is not."""
@@ -188,7 +180,7 @@ class Voter:
         is_behind = primary.requires_more(max(header.offset, candidate.offset))
         return "it is behind" if is_behind and self._ctx.now_ms < self._lag.wait_ends_ms(primary) else ""
 
-    def _vote(self, candidate: Member, request: Header) -> None:
+    def _vote(self, candidate: Member) -> None:
         ctx = self._ctx
         assert candidate.primary is not None
         self._postponed = None
@@ -204,9 +196,6 @@ class Voter:
             candidate.primary.voted_ms = ctx.now_ms
             candidate.primary.voted_for = candidate.node_id
             candidate.primary.voted_epoch = ctx.state.current_epoch
-            if request.message_flags & MessageFlag.STANDING:
-                ctx.state.open_votes[candidate.node_id] = ctx.state.current_epoch
-                ctx.save(fsync=True)
             self._outgoing.send(candidate.link, AuthAck(self._outgoing.header()))
         text = f"Failover auth granted to {candidate.label} for epoch {ctx.state.current_epoch}"
         ctx.log(LogLevel.NOTICE, text)
@@ -245,9 +234,6 @@ class Voter:
             return "I don't know its master"
         if not (primary.failed or header.message_flags & MessageFlag.FORCE_ACK):
             return "its master is up"
-        replicas = ctx.state.count_replicas(primary)
-        if not _is_manual(header) and 0 < header.replicas < min(replicas, REPLICAS_MAX):
-            return f"it knows only {header.replicas} of the {replicas} replicas of its master"
         left_ms = ctx.vote_ends_ms(primary) - ctx.now_ms
         if left_ms > 0 and candidate.node_id != primary.voted_for:
             return f"can't vote about this master before {left_ms} milliseconds"
@@ -259,7 +245,7 @@ class Voter:
 
 
 @dataclass(slots=True)
-class ElectionAttempt(SiblingPoll):
+class ElectionAttempt:
     """One attempt to replace `primary`.
 
     `awaited` lists the siblings whose offsets are pending. From `ready_ms` on we wait only for our turn, not
@@ -268,6 +254,7 @@ class ElectionAttempt(SiblingPoll):
     holds the members that have yet to get the `request`.
     """
 
+    primary: Member
     ready_ms: int
     awaited: list[Member] = field(default_factory=list)
     rank: int = 0
@@ -329,7 +316,6 @@ class Candidate:
         """Another replica asks for votes. If it uses our epoch, at most one of us can win: plan a retry."""
         if rival.primary is not None:
             self._note_request(header.current_epoch, rival.primary)
-        rival.last_request = header.current_epoch, rival.position
         if self._attempt is not None and self._attempt.epoch == header.current_epoch:
             self._collided(self._attempt)
 
@@ -351,27 +337,13 @@ class Candidate:
     def proceed(self) -> None:
         """Take whatever step is due; called after every input while we are a replica."""
         ctx = self._ctx
-        flags = ctx.candidacy
-        if flags & MessageFlag.TAKING_OVER and not ctx.manual.active:
-            self.reset()  # our primary resumes, so late votes must not count
-            ctx.candidacy = 0
-        self._step()
-        if self._attempt is None or not self._attempt.is_standing:
-            ctx.candidacy &= ~MessageFlag.STANDING
-        if flags & ~ctx.candidacy and ctx.me.primary is not None:
-            self._outgoing.tell(open_links(self._audience()), [])
-
-    def _step(self) -> None:
-        ctx = self._ctx
         primary = ctx.me.primary
         manual = ctx.manual.may_ask
-        check_caught_up(ctx)
         if primary is None or not primary.slots or not self._called_for(primary, manual=manual):
             if self._attempt is not None:
                 self.reset()
             return
         if not ctx.me.contests and (unfit := self._unfit(manual=manual)):
-            self._stand_down()
             self._log_stall(unfit)
             ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + RECHECK_MS)
             return
@@ -383,7 +355,6 @@ class Candidate:
             attempt = None
         asked = attempt is not None and attempt.epoch
         if not (manual or asked or ctx.me.contests or self._presence.may_be_replaced(primary)):
-            self._stand_down()
             self._await_silence(primary)
             return
         if not (manual or asked or ctx.me.contests) and self._awaits_return(primary):
@@ -396,11 +367,6 @@ class Candidate:
 
     def _awaits_return(self, primary: Member) -> bool:
         return self._lag.is_behind and self._ctx.now_ms < self._lag.wait_ends_ms(primary)
-
-    def _stand_down(self) -> None:
-        """Give up an attempt that cannot go on, if other nodes are waiting for it."""
-        if self._attempt is not None and self._attempt.is_standing:
-            self.reset()
 
     def _await_silence(self, primary: Member) -> None:
         """Ping our primary, which is marked failed but is not gone, and check again soon."""
@@ -417,12 +383,10 @@ class Candidate:
         return manual or ctx.me.contests or (primary.failed and not ctx.settings.replica_no_failover)
 
     def is_fit(self) -> bool:
-        """Whether we could replace a primary that has not failed. Confirmed writes do not go stale."""
+        """Whether we could replace a primary that has not failed."""
         ctx = self._ctx
         if ctx.is_recorded or ctx.settings.replica_no_failover or ctx.host.stream() is StreamState.STUCK:
             return False
-        if ctx.settings.confirming_replicas:
-            return may_contest(ctx)
         return self._data_is_fresh(manual=False) and not self._lag.is_behind
 
     def _unfit(self, *, manual: bool) -> str:
@@ -431,8 +395,6 @@ class Candidate:
             return (
                 "This replica could not apply some writes. CLUSTER FAILOVER FORCE promotes it without them."
             )
-        if not manual and is_behind_winner(self._ctx):
-            return "The master was elected with writes that this replica has not received."
         if not self._data_is_fresh(manual=manual):
             return (
                 "Disconnected from master for longer than allowed. Please check the"
@@ -447,7 +409,7 @@ class Candidate:
         age_ms = ctx.host.data_age_ms(ctx.now_ms)
         settings = ctx.settings
         if age_ms is None:
-            return has_all_confirmed(ctx)
+            return False
         if settings.replica_validity_factor == 0:
             return True
         # The time needed to detect the failure does not count against the replica.
@@ -554,9 +516,6 @@ class Candidate:
         if ctx.now_ms < (turn_ms := self._turn_ms(attempt, manual=manual)):
             self._log_stall("Waiting the delay before I can start a new failover.")
             ctx.timers.by(TimedTask.ELECTION, turn_ms)
-        elif not manual and may_lack_writes(ctx, self._outgoing, attempt):
-            self._log_stall("Other replicas may have confirmed writes that this replica lacks.")
-            ctx.timers.by(TimedTask.ELECTION, ctx.now_ms + LOOK_PERIOD_MS)
         else:
             attempt.asked_ms = ctx.now_ms
             self._ask(attempt, manual=manual)
@@ -568,7 +527,6 @@ class Candidate:
             self._collided(attempt)
         again_ms = self._turn_ms(attempt, manual=manual) if attempt.ready_ms else end_ms
         if ctx.now_ms >= end_ms:
-            attempt.is_standing = False
             self._log_stall("Failover attempt expired.")
             ctx.timers.by(TimedTask.ELECTION, end_ms + self._timeout_ms)
         elif won := [epoch for epoch in attempt.votes if ctx.state.is_majority(self._votes(attempt, epoch))]:
@@ -597,9 +555,6 @@ class Candidate:
         ctx = self._ctx
         attempt.epoch = self._epochs.next_for_election()
         attempt.votes[attempt.epoch] = set()
-        if ctx.settings.confirming_replicas:
-            attempt.is_standing = True
-            ctx.candidacy |= MessageFlag.STANDING
         attempt.ready_ms = 0
         self._note_request(attempt.epoch, attempt.primary)
         ctx.log(LogLevel.NOTICE, f"Starting a failover election for epoch {attempt.epoch}.")

@@ -36,11 +36,8 @@ from gossip.context import Context, ManualFailoverState, TimedTask
 from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, ResumeWrites
 from gossip.elections.lag import ReplicaLag
 from gossip.member import Link, Member, lineage_from
-from gossip.messages import Header, ManualFailoverStart, MessageFlag
+from gossip.messages import Header, ManualFailoverStart
 from gossip.settings import StreamState
-from gossip.unrecorded.candidacy import add_candidate, can_be_bypassed
-from gossip.unrecorded.enrolment import Enrolment
-from gossip.unrecorded.winner_position import note_winner
 
 PAUSE_TIMEOUTS = 2
 PING_PERIOD_MS = 100
@@ -51,14 +48,11 @@ CATCH_UP_POLL_MS = 10
 class RoleChanges:
     """The transitions of our own role."""
 
-    def __init__(
-        self, ctx: Context, outgoing: Sender, manual: ManualFailover, enrolment: Enrolment, lag: ReplicaLag
-    ) -> None:
+    def __init__(self, ctx: Context, outgoing: Sender, manual: ManualFailover, lag: ReplicaLag) -> None:
         self._ctx = ctx
         self._lag = lag
         self._outgoing = outgoing
         self._manual = manual
-        self._enrolment = enrolment
         self._followed: tuple[str, str, int] | None = None
         self._data_ms: int | None = None  # when our data was last complete; None: never
 
@@ -68,8 +62,6 @@ class RoleChanges:
         The change is broadcast, because our primary ignores our MFSTART until it knows.
         """
         ctx = self._ctx
-        ctx.position()
-        note_winner(ctx, primary)
         ctx.is_taking_over = False
         self._data_ms = self._data_time_ms() if ctx.me.shard_id == primary.shard_id else None
         if primary is not ctx.me.primary:
@@ -83,14 +75,10 @@ class RoleChanges:
         self._followed = None
         self.refresh()
         is_paused = ctx.manual.paused
-        ctx.state.candidates -= {primary.node_id}
-        if primary is ctx.manual.replica:  # its election is later than those that we awaited
-            ctx.state.candidates = frozenset()
         self._manual.reset()
         ctx.save(fsync=True)
         ctx.recheck()
         self._outgoing.announce_role(is_paused=is_paused)
-        self._enrolment.begin()
 
     def refresh(self) -> None:
         """Point replication at our primary's address, once it is known and whenever it has moved."""
@@ -134,7 +122,6 @@ class RoleChanges:
         """Become a primary, with the slots we have (none)."""
         ctx = self._ctx
         ctx.state.make_primary(ctx.me)
-        ctx.candidacy, ctx.state.candidates, ctx.state.winner_position = 0, frozenset(), None
         ctx.me.lineage = lineage_from(ctx.run + ctx.now_ms)
         self._followed = None
         ctx.local.append(BecomePrimary(expects_replicas))
@@ -154,7 +141,7 @@ class ManualFailover:
         ctx = self._ctx
         if ctx.manual.paused:
             ctx.local.append(ResumeWrites())
-            if ctx.state.candidates or ctx.awaits_election:
+            if ctx.awaits_election:
                 ctx.recheck()
         ctx.manual = ManualFailoverState()
         ctx.timers.cancel(TimedTask.MANUAL_FAILOVER)
@@ -181,8 +168,6 @@ class ManualFailover:
             return ctx.now_ms + CATCH_UP_POLL_MS
         if ctx.now_ms >= ctx.manual.asked_ms + ASK_PERIOD_MS:
             ctx.manual.asked_ms = ctx.now_ms
-            if can_be_bypassed(ctx):
-                ctx.candidacy |= MessageFlag.TAKING_OVER
             if ctx.me.primary is not None:
                 self._outgoing.send(ctx.me.primary.link, ManualFailoverStart(self._outgoing.header()))
         return ctx.manual.asked_ms + ASK_PERIOD_MS
@@ -201,15 +186,13 @@ class ManualFailover:
 
     # the primary's side
 
-    def requested(self, link: Link, replica: Member, header: Header) -> None:
+    def requested(self, link: Link, replica: Member) -> None:
         """Handle MFSTART: pause writes if it comes from one of our replicas."""
         ctx = self._ctx
         if not ctx.me.is_primary or replica.primary is not ctx.me:
             return
         self.pause(replica, ctx.settings.manual_failover_timeout_ms)
         ctx.log(LogLevel.NOTICE, f"Manual failover requested by replica {replica.label}.")
-        if header.message_flags & MessageFlag.TAKING_OVER:
-            add_candidate(ctx, replica, header)
         self._outgoing.ping(link)
 
     def pause(self, replica: Member, timeout_ms: int) -> None:
@@ -233,14 +216,11 @@ class ManualFailover:
         manual = ctx.manual
         if not manual.active:
             return
-        end_ms = manual.end_ms
-        if manual.paused and ctx.state.candidates:  # the replica gives up now too: let it say so
-            end_ms += ctx.settings.manual_failover_timeout_ms // 2
-        if ctx.now_ms > end_ms:
+        if ctx.now_ms > manual.end_ms:
             ctx.log(LogLevel.WARNING, "Manual failover timed out.")
             self.reset()
             return
-        next_ms = end_ms + 1
+        next_ms = manual.end_ms + 1
         if manual.replica is None and not manual.may_ask and manual.primary_offset is None:
             next_ms = min(next_ms, self._ask_primary())
         elif manual.replica is not None:

@@ -15,8 +15,8 @@ There are three kinds of evidence. None compares two clocks, and all lapse when 
 - A node turns to a new primary with data that is over LAG_MS old, as after a partition or a stall. It cannot
   tell for how long that primary has served. After a manual failover, the old primary's data is current.
 
-A manual failover does not wait, unless another server asks for it after the verdict. Nor does a shard whose
-replicas confirm writes: it has stricter rules.
+A manual failover does not wait, unless another server asks for it after the verdict. Nor does a shard with
+a record: it has stricter rules.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class ReplicaLag:
 
     @property
     def _is_durable(self) -> bool:
-        return bool(self._ctx.record or self._ctx.settings.confirming_replicas)
+        return self._ctx.record is not None
 
     # the primary's side
 

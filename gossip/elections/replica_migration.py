@@ -39,7 +39,7 @@ class ReplicaMigration:
         mine = ctx.me.primary
         if mine is None or len(mine.replicas) < 2 or not ctx.settings.allow_replica_migration:
             return
-        if ctx.settings.confirming_replicas or ctx.record is not None:
+        if ctx.settings.minimum_copies or ctx.record is not None:
             return
         target = self._orphan()
         if target is None or not ctx.ok or not self._is_up_to_us(mine):

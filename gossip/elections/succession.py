@@ -7,27 +7,21 @@ replica that is fit for election, and not behind (`gossip.elections.lag`), is as
 other death of its primary.
 
 The primary's side. A process that starts in a shard with slots is *unproven*, and says so in its headers.
-That ends when it is elected, receives a primary's stream, or may have acknowledged a write: as many replicas
-have its data as must confirm a write, or none must and it has served. An unproven primary does not serve
+That ends when it is elected, receives a primary's stream, or has served. An unproven primary does not serve
 before each of its replicas has connected without doubts, has failed, or has been silent for a node timeout.
 
 The replica's side. A replica that is fit for election *doubts* its primary when the primary's address
-changes, and where replicas confirm writes also when its run id does. It then receives no stream, and so
-keeps its data. If the process at that address answers that it is unproven, the replica *contests* it: it
-stands for election although the primary has not failed (`gossip.elections.election`), and the primary becomes
-its replica. Otherwise it follows that process, which has writes of its own by now, or is the old one after
-all.
+changes. It then receives no stream, and so keeps its data. If the process at that address answers that it is
+unproven, the replica *contests* it: it stands for election although the primary has not failed
+(`gossip.elections.election`), and the primary becomes its replica. Otherwise it follows that process, which
+has writes of its own by now, or is the old one after all.
 
-Without confirmation, a primary that restarts in place may have writes that no replica has. So a replica
-doubts it only if it has compared their data and is ahead (`contest`). Then it need not be fit: however stale
+A primary that restarts in place may have writes that no replica has. So a replica doubts it only if it has
+compared their data and is ahead (`contest`). Then it need not be fit: however stale
 its data is, the primary's is older. The primary waits for that comparison (`gossip.fencing.data_loss`).
 A sibling that is down may be further ahead, so it gets START_MS to appear before the election.
 
-A process that restarts in place may offer its data before the bus has shown it. So where replicas confirm
-writes, a replica loads a new history only after its primary's heartbeats have named it (`knows_history`).
-
-So where one replica confirms every write, no timing loses one: an unproven primary stays so until that
-replica follows it. Without confirmation, a replica that is silent for too long comes too late.
+A replica that is silent for too long comes too late. A shard with a record follows `gossip.durable` instead.
 """
 
 from __future__ import annotations
@@ -48,7 +42,6 @@ class FollowedProcess(NamedTuple):
     primary: Member
     address: tuple[str, int]
     run: int | None
-    history: int
 
 
 def _may_be_stale(primary: Member) -> bool:
@@ -72,10 +65,8 @@ class Succession:
         """Called after every input while we are a primary."""
         ctx = self._ctx
         self._source, self._outdated, ctx.me.doubts = None, None, False
-        if ctx.me.unproven and (ctx.ok or self._until_ms):
-            wanted = ctx.settings.confirming_replicas
-            if ctx.host.replicas_in_step() >= wanted if wanted else ctx.ok:
-                ctx.me.unproven = False
+        if ctx.ok:
+            ctx.me.unproven = False
 
     def as_replica(self) -> None:
         """Called after every input while we are a replica."""
@@ -84,7 +75,7 @@ class Succession:
             ctx.me.unproven = False
         doubts = False
         if primary is not None and self._source != (
-            now := (primary, (primary.ip, primary.bus_port), primary.run, primary.position.history)
+            now := (primary, (primary.ip, primary.bus_port), primary.run)
         ):
             found = FollowedProcess(*now)
             doubts = _may_be_stale(primary) and self._may_differ(found) and self._candidate.is_fit()
@@ -113,7 +104,7 @@ class Succession:
 
     def _may_contest(self) -> bool:
         ctx = self._ctx
-        is_barred = ctx.record or ctx.settings.confirming_replicas or ctx.settings.replica_no_failover
+        is_barred = ctx.record or ctx.settings.replica_no_failover
         return not is_barred and ctx.host.stream() is not StreamState.STUCK
 
     def contest(self) -> bool:
@@ -133,19 +124,7 @@ class Succession:
             return False
         if source.run is None and ctx.host.stream() is not StreamState.AWAITED:
             return False  # any node may have been at that address
-        if source.address != found.address:
-            return True
-        if source.history != found.history == ctx.host.history():
-            return False  # we had no stream to keep, and have loaded the new process's data
-        return bool(ctx.settings.confirming_replicas and source.run) and found.run not in (None, source.run)
-
-    def knows_history(self, history: int) -> bool:
-        """Whether this new history is that of a process that we have accepted, or need not be."""
-        primary = self._ctx.me.primary
-        if primary is None or not (primary.position.history and self._ctx.settings.confirming_replicas):
-            return True
-        is_accepted = self._source is not None and self._source.run == primary.run is not None
-        return is_accepted and primary.position.history == history
+        return source.address != found.address
 
     def holds(self) -> bool:
         """Whether we are a new primary that a replica contests, or may yet; checked when nothing else

@@ -42,11 +42,10 @@ class DataLoss:
         self._failed: set[Member] = set()
 
     def begin(self, *, is_empty: bool = True) -> None:
-        """Start waiting for the replicas. Where they confirm writes, other rules guard against old files."""
+        """Start waiting for the replicas. In a shard with a record, other rules guard against old files."""
         ctx = self._ctx
-        is_durable = ctx.settings.confirming_replicas or ctx.record
         self._failed = {each for each in ctx.state.others() if each.failed and same_shard(each, ctx.me)}
-        if ctx.me.owns_slots and (ctx.me.replicas or self._failed) and (is_empty or not is_durable):
+        if ctx.me.owns_slots and (ctx.me.replicas or self._failed) and (is_empty or not ctx.record):
             self._wanted, self._is_empty, self._began_ms = True, is_empty, ctx.now_ms
             ctx.recheck()
 

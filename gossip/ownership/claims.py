@@ -104,8 +104,6 @@ class SlotClaims:
         if primary is not None and sender.primary is not primary:
             ctx.state.follow(sender, primary)
             ctx.state.set_shard(primary, primary.shard_id)
-            if header.history:  # it confirms writes once we know: `gossip.unrecorded.enrolment`
-                ctx.save()
             ctx.save_news(sender)
             ctx.recheck()
 

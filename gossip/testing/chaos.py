@@ -26,7 +26,7 @@ def play(
     chaos_ms: int,
     *,
     moves: bool = False,
-    confirmed_by: int = 0,
+    keys: bool = False,
     disks_forget: bool = False,
 ) -> Cluster:
     """Form a cluster, inject faults, and check that it recovers. The arguments fully determine the run.
@@ -34,9 +34,8 @@ def play(
     With `moves`, slots are moved meanwhile. A node that finishes importing a slot takes an epoch without a
     vote, so two primaries may share one until they hear of each other; epoch uniqueness is then not checked.
 
-    With `confirmed_by`, that many replicas confirm each write, and no replica that lacks a confirmed write
-    may be elected. Operators then force no failovers, which may lose writes. With both options, clients
-    write keys, and every confirmed key must still exist at the end.
+    With `keys`, each shard needs one replica. Clients write keys, and each that both nodes have had must
+    still exist at the end. Operators then force no failovers, which may lose writes.
 
     With `disks_forget`, a power failure may also restore a nodes.conf that is several versions old, although
     later ones were synced.
@@ -44,17 +43,15 @@ def play(
     Raises InvariantError if the cluster does not recover or breaks a rule. Any exception carries the seed and
     the end of the trace as notes.
     """
-    settings = Settings(node_timeout_ms=NODE_TIMEOUT_MS, must_acknowledge=confirmed_by)
+    settings = Settings(node_timeout_ms=NODE_TIMEOUT_MS)
     cluster = Cluster(seed, node_count, settings, CLOCK_SPREAD_MS)
     try:
         cluster.form(replicas)
         cluster.advance(QUIET_MS)
         cluster.safety.epochs_are_elected = not moves
         cluster.disks_forget = disks_forget
-        if confirmed_by:
-            cluster.confirm(confirmed_by)
-            if moves:
-                cluster.hold_keys(confirmed_by)
+        if keys:
+            cluster.hold_keys()
         Chaos(cluster, Random(seed), NODE_TIMEOUT_MS, moves=moves).run(chaos_ms)
         difference = cluster.settle(SETTLE_MS)
         if difference is not None:
@@ -63,7 +60,7 @@ def play(
             cluster.keys.check()
     except Exception as error:
         error.add_note("\n".join(list(cluster.trace)[-NOTED_LINES:]))
-        options = f", moves={moves}" + (f", confirmed_by={confirmed_by}" if confirmed_by else "")
+        options = f", moves={moves}, keys={keys}"
         options += ", disks_forget=True" if disks_forget else ""
         error.add_note(f"seed {seed}: again with play({seed}, {node_count}, {replicas}, {chaos_ms}{options})")
         raise
@@ -211,9 +208,8 @@ class Chaos:
             if node.life and not node.life.paused and node.life.core.state.me.primary is not None
         ]
         if replicas:
-            settings = self._cluster[1].settings
-            is_durable = self._cluster.confirmations or settings.must_acknowledge or settings.is_durable
-            force = not is_durable and self._rng.random() < 0.5
+            may_lose = not (self._cluster.keys or self._cluster[1].settings.minimum_copies)
+            force = may_lose and self._rng.random() < 0.5
             self._switch(self._rng.choice(replicas), force=force)
 
     def _switch(self, number: int, *, force: bool = False) -> None:

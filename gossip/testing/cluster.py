@@ -63,10 +63,8 @@ from gossip.records import DurableHost
 from gossip.settings import Settings
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.state import ClusterState, random_node_id
-from gossip.testing import confirmations
 from gossip.testing.agenda import Agenda
 from gossip.testing.checkers import Safety, unsettled
-from gossip.testing.confirmations import Confirmations
 from gossip.testing.host import SimHost
 from gossip.testing.keys import COMPARE_MS, Keys
 from gossip.testing.network import Address, End, Network, Phase, Weather
@@ -317,8 +315,6 @@ class Life:
                 self.host.follow(data_age_ms)
             case BecomePrimary():
                 self.cluster.catch_up()
-                if self.cluster.confirmations is not None:
-                    self.cluster.confirmations.elected(self)
                 self._followed = None
                 self.host.lead()
             case PauseWrites(until_ms):
@@ -356,9 +352,7 @@ class Life:
                     self.cluster.agenda.after(1, partial(self.deliver, partial(self._contest, source)))
                 return None
             is_new = self.host.in_step and source.host.past[-1] != self.host.past[-1]
-            if is_new and (
-                self.core.state.me.is_primary or not self.core.knows_history(source.host.past[-1][0])
-            ):
+            if is_new and self.core.state.me.is_primary:
                 return None
             self._fed_by = source
         above, passed = source, {self}
@@ -375,7 +369,7 @@ class Life:
         if source._origin is None or not source.core.state.me.unproven:
             return False
         settings = self.core.settings
-        is_barred = settings.confirming_replicas or settings.replica_no_failover or self.core.record
+        is_barred = settings.replica_no_failover or self.core.record
         return not is_barred and self.host.is_ahead_of(*source._origin)
 
     def _contest(self, source: Life) -> None:
@@ -428,7 +422,6 @@ class Cluster:
         self.digest = 0
         self.frames_received = self.bytes_received = 0  # by all nodes together
         self.safety = Safety()
-        self.confirmations: Confirmations | None = None
         self.keys: Keys | None = None
         self.moved = SlotSet()  # that operators have told nodes to move
         self.disks_forget = False  # whether a power failure may undo what was synced, too
@@ -633,20 +626,10 @@ class Cluster:
         self.crash(number)
         return True
 
-    def confirm(self, wanted: int) -> None:
-        """Have `wanted` replicas confirm each write, and check that no confirmed write is lost."""
-        self.confirmations = Confirmations(wanted)
-        self._confirm()
-
-    def hold_keys(self, wanted: int) -> None:
-        """Have clients write keys, and check that no key that `wanted` replicas have had is lost."""
-        self.keys = Keys(self, wanted, Random(self.rng.getrandbits(64)))
+    def hold_keys(self) -> None:
+        """Have clients write keys, and check that none is lost that a whole shard has had."""
+        self.keys = Keys(self, Random(self.rng.getrandbits(64)))
         self.keys.write()
-
-    def _confirm(self) -> None:
-        assert self.confirmations is not None
-        self.confirmations.look(node.life for node in self.nodes if node.life is not None)
-        self.agenda.after(confirmations.SAMPLE_MS, self._confirm)
 
     def catch_up(self) -> None:
         """Bring replication up to date; call this before connectivity changes."""

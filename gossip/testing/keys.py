@@ -1,7 +1,7 @@
 """Checks that every key confirmed to a client still exists at the end.
 
-Clients write keys, which are numbers, to some slots. A key is safe when the slot's owner and the required
-number of its replicas have it; each node keeps its keys on disk. Slots move while nodes die, and a node that
+Clients write keys, which are numbers, to some slots. A key is safe when the slot's owner and its only
+replica have it; each node keeps its keys on disk. Slots move while nodes die, and a node that
 loses a slot may be told to delete its keys of that slot. It must not delete the last copy.
 
 After an unfinished move a key may end up on a node that does not own its slot. That is fine, since an
@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from random import Random
 
+from gossip.settings import StreamState
 from gossip.slots import SLOT_COUNT, SlotSet
 from gossip.testing._views import ClusterView, ProcessView
 from gossip.testing.checkers import InvariantError
-from gossip.testing.confirmations import confirming
 
 WRITE_MS = 100
 SLOT_STEP = 512  # only every SLOT_STEP-th slot has keys
@@ -27,12 +27,11 @@ STOP_SHARE = 0.02
 class Keys:
     """Writes and moves keys, and checks that none is lost.
 
-    `safe` holds the safe keys by slot. A written or moved key is safe once `wanted` replicas have it.
+    `safe` holds the safe keys by slot.
     """
 
-    def __init__(self, cluster: ClusterView, wanted: int, rng: Random) -> None:
+    def __init__(self, cluster: ClusterView, rng: Random) -> None:
         self._cluster = cluster
-        self._wanted = wanted
         self._rng = rng
         self._last = 0
         self.slots = range(0, SLOT_COUNT, SLOT_STEP)
@@ -40,12 +39,11 @@ class Keys:
 
     def write(self) -> None:
         """Write a key to each primary that serves."""
-        running = self._running()
-        for life in running:
+        for life in self._running():
             core = life.core
             mine = [slot for slot in self.slots if slot in core.state.me.slots]
             serves = core.leads and not life.host.holds_writes
-            if serves and mine and confirming(life, running) >= self._wanted:
+            if serves and mine and self._is_copied(life):
                 slot = self._rng.choice(mine)
                 if slot not in core.state.migrating:
                     self._last += 1
@@ -75,7 +73,14 @@ class Keys:
 
     def _may_take(self, taker: ProcessView, slot: int) -> bool:
         able = slot in taker.core.state.importing and not taker.host.holds_writes
-        return able and confirming(taker, self._running()) >= self._wanted
+        return able and self._is_copied(taker)
+
+    def _is_copied(self, primary: ProcessView) -> bool:
+        return any(
+            each.replication_source() is primary.host and each.host.stream() is StreamState.UP
+            for each in self._running()
+            if each.core.may_confirm
+        )
 
     def compare(self, life: ProcessView, slots: SlotSet) -> None:
         """Handle stale keys found in a node's files: delete those that the slot's owner has."""

@@ -37,26 +37,23 @@ SHAPES = ((1, 2, 2), (2, 1, 1), (3, 1, 0), (1, 1, 2), (2, 2, 0), (1, 2, 1), (3, 
 
 class Mode(Enum):
     DURABLE = "durable"  # all faults; a replica confirms every write
-    MOVES = "moves"  # the same while slots move, with keys
+    MOVES = "moves"  # all faults in a cache while slots move, with keys if each shard has one replica
     LOST_DISK = "lost disk"  # the same as DURABLE, and one node loses its disk
     ORDINARY = "ordinary"  # all faults, and forced failovers; no write is confirmed
     FENCED = "fenced"  # no write is confirmed, but after one clean partition only one primary may serve
 
 
-def play(seed: int, *, records: bool = False) -> CheckedCluster:
+def play(seed: int) -> CheckedCluster:
     """Change the voters several times under faults, and check that the cluster recovers.
-
-    Without `records`, durable shards follow the rules of `gossip.unrecorded`, which can leave one down.
-    They always do in `Mode.MOVES`, whose keys do not travel in a simulated stream.
 
     Raises InvariantError. Any exception carries the seed and the end of the trace as notes.
     """
     rng = Random(seed)
     mode = list(Mode)[seed % len(Mode)]
     shards, replicas, witnesses = SHAPES[seed % len(SHAPES)]
-    wanted = int(mode not in (Mode.ORDINARY, Mode.FENCED))
-    settings = Settings(node_timeout_ms=NODE_TIMEOUT_MS, must_acknowledge=wanted)
-    kind = DurableCluster if records and mode in (Mode.DURABLE, Mode.LOST_DISK) else CheckedCluster
+    is_durable = mode in (Mode.DURABLE, Mode.LOST_DISK)
+    settings = Settings(node_timeout_ms=NODE_TIMEOUT_MS, must_acknowledge=int(is_durable))
+    kind = DurableCluster if is_durable else CheckedCluster
     cluster = kind(seed, shards * (1 + replicas) + witnesses, settings, CLOCK_SPREAD_MS)
     try:
         chaos = VoterChaos(cluster, rng, mode, shards)
@@ -67,14 +64,14 @@ def play(seed: int, *, records: bool = False) -> CheckedCluster:
         else:
             if mode is Mode.MOVES:
                 cluster.safety.epochs_are_elected = False
-                cluster.hold_keys(wanted)
+                if replicas == 1:
+                    cluster.hold_keys()
             for _ in range(ROUNDS):
                 chaos.disturb()
         chaos.recover()
     except Exception as error:
         error.add_note("\n".join(list(cluster.trace)[-NOTED_LINES:]))
-        call = f"gossip.testing.voter_chaos.play({seed}{', records=True' if records else ''})"
-        error.add_note(f"seed {seed} ({mode.value}): again with {call}")
+        error.add_note(f"seed {seed} ({mode.value}): again with gossip.testing.voter_chaos.play({seed})")
         raise
     return cluster
 
@@ -287,7 +284,7 @@ def main(first: int, end: int) -> bool:
     totals = Counter({"failed": 0})
     for seed in range(first, end):
         try:
-            totals.update(play(seed, records=True).counts, passed=1)
+            totals.update(play(seed).counts, passed=1)
         except (AssertionError, ClusterError) as error:
             totals["failed"] += 1
             print(f"seed {seed}: {error!r}", flush=True)

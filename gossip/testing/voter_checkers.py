@@ -1,7 +1,6 @@
 """What must hold while the voters change, besides the rules of `gossip.testing.checkers`.
 
-- No two primaries would confirm a write to the same slot.
-- A primary that confirms writes has every write that its shard has confirmed.
+- No two primaries serve the same slot.
 - An epoch has one winner, with votes from a majority of each named set. Its own vote counts as one.
 - All nodes have the same voters in the same stage.
 - A stage, a promise and an accepted proposal are on disk before a message reports them.
@@ -20,7 +19,6 @@ from gossip.messages import AuthAck, NodeId, VoterMessage
 from gossip.settings import Settings
 from gossip.testing.checkers import InvariantError
 from gossip.testing.cluster import Cluster, Life
-from gossip.testing.confirmations import confirming
 from gossip.voters import NEVER_NAMED, VoterSet
 
 SAMPLE_MS = 50
@@ -29,9 +27,9 @@ SAMPLE_MS = 50
 class CheckedCluster(Cluster):
     """A cluster that raises InvariantError when one of these rules is broken.
 
-    Where no replica has to confirm writes, the first rule rests on timeouts, which a one-way partition or a
-    delayed message defeats. It is then checked only while `is_fenced` is set. Slots that an operator moves
-    have two owners for a while, and are left to `gossip.testing.keys`.
+    The first rule rests on timeouts, which a one-way partition or a delayed message defeats. So it is checked
+    only while `is_fenced` is set. Slots that an operator moves have two owners for a while, and are left to
+    `gossip.testing.keys`.
 
     `on_step` gets each message about the voters, with the numbers of its sender and receiver. `on_win` gets
     the number of an election's winner before its claim is sent.
@@ -43,11 +41,9 @@ class CheckedCluster(Cluster):
         self.on_step: Callable[[VoterMessage, int, int], None] | None = None
         self.on_win: Callable[[int], None] | None = None
         self.counts: Counter[str] = Counter()
-        self._wanted = settings.confirming_replicas
         self._votes: dict[tuple[NodeId, int], int] = {}  # by voter and epoch: the candidate's number
         self._winners: dict[int, int] = {}
         self._stages: dict[int, VoterSet] = {}
-        self._confirmed: dict[str, tuple[int, int]] = {}  # by shard id: history and offset
         self._watch()
 
     def observe(self, life: Life, effect: Effect) -> None:
@@ -74,26 +70,17 @@ class CheckedCluster(Cluster):
         self.agenda.after(SAMPLE_MS, self._watch)
 
     def _check_primaries(self) -> None:
-        if not (self._wanted or self.is_fenced):
+        if not self.is_fenced:
             return
         running = [node.life for node in self.nodes if node.life and not node.life.paused]
         writers = [
             life
             for life in running
-            if life.core.leads
-            and life.core.state.me.slots
-            and not life.host.holds_writes
-            and (not self._wanted or confirming(life, running) >= self._wanted)
+            if life.core.leads and life.core.state.me.slots and not life.host.holds_writes
         ]
         for one, other in combinations(writers, 2):
             if both := (one.core.state.me.slots & other.core.state.me.slots) - self.moved:
                 raise InvariantError(f"{one.node.number} and {other.node.number} both serve slots {both}")
-        for life in writers if self._wanted else ():
-            me = life.core.state.me
-            if me.slots - self.moved:
-                if me.shard_id in self._confirmed and not life.host.has(*self._confirmed[me.shard_id]):
-                    raise InvariantError(f"{life.node.number} serves without a confirmed write")
-                self._confirmed[me.shard_id] = life.host.history(), life.host.offset()
 
     def _note_vote(self, voter: Life, epoch: int, candidate: int) -> None:
         earlier = self._votes.setdefault((voter.core.state.me.node_id, epoch), candidate)

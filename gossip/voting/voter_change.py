@@ -13,8 +13,8 @@ a majority of the new voters, without which the joint stage would stop the clust
 Redis's rule needs every member, and all must know the same members. Then only one proposal is ever accepted,
 although the primaries may change meanwhile.
 
-After COLLECT, the old voters alone decide nothing more, and the coordinator knows the epochs, claims,
-replicas and shards' records that any majority of them knew. A voter holds its view back while the result of
+After COLLECT, the old voters alone decide nothing more, and the coordinator knows the epochs, claims
+and shards' records that any majority of them knew. A voter holds its view back while the result of
 an earlier vote is open, because the new voters would not wait for that winner (`gossip.elections.election`).
 
 A primary that is cut off serves until its lease ends (`gossip.health`). New voters may have missed it for
@@ -110,7 +110,7 @@ class VoterChange:
 
     # the operator
 
-    def propose(self, version: int, nodes: Sequence[NodeId]) -> None:
+    def propose(self, version: int, nodes: Sequence[NodeId], cause: str = "user request") -> None:
         """CLUSTER VOTERS SET. Raises ClusterError."""
         ctx, state = self._ctx, self._ctx.state
         present, ids = state.voter_set, self._check_ids(nodes)
@@ -128,7 +128,7 @@ class VoterChange:
         origin = present.origin if present.current else random_node_id(ctx.rng)
         self._wanted = present._replace(origin=origin, next=ids)
         self._expires_ms = ctx.now_ms + max(2 * ctx.settings.node_timeout_ms, EXPIRY_MS_MIN)
-        ctx.log(LogLevel.NOTICE, f"Proposing {format_voters(ids)} as the voters (user request).")
+        ctx.log(LogLevel.NOTICE, f"Proposing {format_voters(ids)} as the voters ({cause}).")
         self.proceed()
 
     def force(self, nodes: Sequence[NodeId]) -> None:

@@ -8,10 +8,7 @@ another stage does not end its sender's silence (`gossip.health`).
 
 Under Redis's rule, a node's idea of the majority depends on its idea of the slots' owners. A shard's replaced
 primary would take itself for the only voter. So a node returns to that rule only together with the sender's
-*view*: the claims and replicas that it knows. New voters get such a view too (`gossip.voting.voter_change`).
-
-Config epochs decide between claims, but nothing shows which of two reports about a replica is later. So we
-keep a report that differs from our own beside it (`ClusterState.enrolled`), until the replica itself speaks.
+*view*: the claims that it knows. New voters get such a view too (`gossip.voting.voter_change`).
 
 Redis and Valkey would go on counting primaries, so they are refused while voters are named.
 So are the nodes of another cluster that has slots or voters of its own, and nodes with voters that this
@@ -139,11 +136,9 @@ class VoterSync:
         """Add another node's view to ours, except for members that have described themselves in `stage`."""
         state = self._ctx.state
         self._handshake.heard_of([each.entry for each in view])
-        for entry, replica_of, config_epoch, slots in view:
+        for entry, config_epoch, slots in view:
             member = state.members.get(entry.node)
             if member is None or member.myself or member.handshake or member.heartbeat_tag == stage.tag:
                 continue
             if slots:
                 self._claims.merge(member, config_epoch, slots)
-            elif replica_of and (member.primary is None or member.primary.node_id != replica_of):
-                state.enrolled |= {(member.node_id, replica_of)}

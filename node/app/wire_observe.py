@@ -13,7 +13,7 @@ from node.app.wire_aof import aof_fields, aof_is_on, running_aof_fields
 from node.app.wire_workers import add_threads_info
 from node.config import table as directives
 from node.config.config import Config
-from node.config.mode import mode_name
+from node.config.mode import keeps_writes
 from node.observe.constant_fields import add_never
 from node.observe.info import Derived, Fields, If, Info, Item, Of, Provider, Size, Sources, only_if
 from node.observe.metrics import MY_SLOTS, NodeMetrics
@@ -110,7 +110,7 @@ def _add_info(services: Services) -> None:
     info.add("persistence", services.saving.info())
     info.add("persistence", services.reload.info())
     info.add("persistence", _data_versions(services))
-    info.add("persistence", _mode_info(services.config))
+    info.add("persistence", _mode_info(services))
     info.add("persistence", aof_fields(services.aof))
     info.add("persistence", running_aof_fields(services.aof))
     info.add("stats", services.pubsub.info_stats())
@@ -161,9 +161,12 @@ def _data_versions(services: Services) -> Sources:
     }
 
 
-def _mode_info(config: Config) -> Provider:
+def _mode_info(services: Services) -> Provider:
+    config, cluster = services.config, services.cluster
+
     def fields() -> Iterator[tuple[str, object]]:
-        yield "durability_mode", mode_name(config)
+        may_lose = cluster is not None and cluster.core.elects_any_replica
+        yield "durability_mode", "durable" if keeps_writes(config) and not may_lose else "cache"
         with suppress(OSError):
             disk = os.statvfs(config[directives.DIR])
             yield "disk_total_bytes", disk.f_blocks * disk.f_frsize

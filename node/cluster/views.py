@@ -17,7 +17,7 @@ from gossip.slots import SlotSet
 from gossip.voters import format_voters
 from node.cluster.endpoints import EndpointPreference
 from node.cluster.service import Cluster
-from node.observe.info import Derived, If, Of, Sources
+from node.observe.info import Derived, Of, Sources
 
 _MESSAGE_NAMES = {
     MessageType.PING: "ping",
@@ -192,9 +192,9 @@ def _undecided_slots(cluster: Cluster, moving: SlotSet) -> SlotSet:
 
 
 def voters_info(cluster: Cluster) -> Sources:
-    """Fields of INFO: the shard's record, the voter set, the next one, and the elections that we await."""
+    """Fields of INFO: the shard's record, the voter set and the next one."""
     core = cluster.core
-    voter_set, candidates = Of(core, "state.voter_set"), Of(core, "state.candidates")
+    voter_set = Of(core, "state.voter_set")
     absence = Derived(lambda settings: "missing" if settings.minimum_copies else "off", Of(core, "settings"))
 
     def record() -> object:
@@ -207,7 +207,6 @@ def voters_info(cluster: Cluster) -> Sources:
         "cluster_voters_next": Derived(
             lambda ids: None if ids is None else format_voters(ids), Of(core, "next_voters")
         ),
-        "cluster_awaited_candidates": If(candidates, lambda: ",".join(sorted(candidates())), None),
     }
 
 

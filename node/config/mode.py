@@ -54,8 +54,7 @@ def _syncs_each_write(config: Config) -> bool:
     return config[APPENDONLY] and config[APPENDFSYNC] == "always"
 
 
-def mode_name(config: Config) -> str:
-    """For INFO. A node whose directives let it lose writes is a cache, whatever `cache` says."""
+def keeps_writes(config: Config) -> bool:
+    """A node whose directives let it lose writes is a cache, whatever `cache` says."""
     waits = config[MIN_REPLICAS_TO_ACKNOWLEDGE] or not config[CACHE]
-    is_durable = waits and config[MIN_REPLICAS_POLICY] != "degrade" and _syncs_each_write(config)
-    return "durable" if is_durable else "cache"
+    return bool(waits) and config[MIN_REPLICAS_POLICY] != "degrade" and _syncs_each_write(config)

@@ -1,4 +1,4 @@
-"""min-replicas-to-acknowledge: an opt-in mode in which the reply to a write means that replicas have it.
+"""The durable mode's replies: the reply to a write means that the disk and the replicas have it.
 
 While the mode is on (`StateFlag.DURABLE`), the dispatcher marks the reply to every write. The client's output
 is held from the first mark on (`node.client.held`), until enough replicas have acknowledged everything
@@ -22,7 +22,7 @@ may be held too (`node.client.guard`). They get TRYAGAIN where a write would get
 With `appendfsync always`, writes and reads are held in the same way until our own file has synced what they
 show, on any node. If it cannot, reads get MISCONF.
 
-docs/durability.md describes the guarantee, and README.md why elections preserve it.
+docs/durability.md describes the guarantee, and gossip/durable/README.md why elections preserve it.
 """
 
 from __future__ import annotations

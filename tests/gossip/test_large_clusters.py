@@ -334,7 +334,7 @@ def test_news_of_other_shards_is_saved_together(large: Cluster) -> None:
 def test_news_that_waits_loses_no_confirmed_write(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Six nodes put off their saves for as long as a thousand would, and follow the other rules for many."""
     monkeypatch.setattr(context, "SMALL_MEMBERS_MAX", -1_000)
-    play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1)
+    play(seed, 6, 1, chaos_ms=30_000, moves=True, keys=True)
 
 
 @pytest.mark.parametrize("seed", range(500, 504), ids="seed-{}".format)

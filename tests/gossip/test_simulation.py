@@ -105,16 +105,16 @@ def test_random_faults_while_slots_move(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [105, 112, 123], ids="seed-{}".format)
-def test_disks_that_forget_lose_no_confirmed_write(seed: int) -> None:
+def test_disks_that_forget_lose_no_replicated_key(seed: int) -> None:
     """After a power failure nodes.conf may be some versions old: what nodes have claimed, others know."""
-    play(seed, 6, 1, chaos_ms=30_000, moves=True, confirmed_by=1, disks_forget=True)
+    play(seed, 6, 1, chaos_ms=30_000, moves=True, keys=True, disks_forget=True)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30_000, 30_200), ids="seed-{}".format)
-def test_many_disks_that_forget_lose_no_confirmed_write(seed: int) -> None:
+def test_many_disks_that_forget_lose_no_replicated_key(seed: int) -> None:
     node_count, replicas = (9, 2) if seed % 3 == 2 else (6, 1)
-    play(seed, node_count, replicas, chaos_ms=30_000, moves=True, confirmed_by=1, disks_forget=True)
+    play(seed, node_count, replicas, chaos_ms=30_000, moves=True, keys=replicas == 1, disks_forget=True)
 
 
 @pytest.mark.parametrize("seed", slow_after(1, [1000, 1001]), ids="seed-{}".format)
@@ -178,7 +178,7 @@ def test_a_failure_prints_its_seed_and_is_reproducible(monkeypatch: pytest.Monke
         failures.append((str(caught.value), caught.value.__notes__))
     assert failures[0] == failures[1]
     assert "on disk" in failures[0][0]
-    assert failures[0][1][-1] == "seed 3: again with play(3, 6, 1, 30000, moves=False)"
+    assert failures[0][1][-1] == "seed 3: again with play(3, 6, 1, 30000, moves=False, keys=False)"
 
 
 # --- the checkers ------------------------------------------------------------------------------------------

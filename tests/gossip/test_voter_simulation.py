@@ -14,20 +14,18 @@ from gossip.settings import Settings
 from gossip.slots import SlotSet
 from gossip.state import ClusterState
 from gossip.testing.checkers import InvariantError
-from gossip.testing.confirmations import confirming
 from gossip.testing.voter_chaos import Mode, play
 from gossip.testing.voter_checkers import CheckedCluster
 from gossip.voting.voter_change import VoterChange
-from gossip.voting.voter_sync import VoterSync
 from seeded import slow_after
 
 TIMEOUT_MS = 1_000
 
 
 def formed(
-    shards: int, replicas: int, voters: list[int], *, witnesses: int = 0, wanted: int = 0, seed: int = 0
+    shards: int, replicas: int, voters: list[int], *, witnesses: int = 0, seed: int = 0
 ) -> CheckedCluster:
-    settings = Settings(node_timeout_ms=TIMEOUT_MS, must_acknowledge=wanted)
+    settings = Settings(node_timeout_ms=TIMEOUT_MS)
     cluster = CheckedCluster(seed, shards * (1 + replicas) + witnesses, settings)
     cluster.form(replicas, witnesses=witnesses, voters=voters)
     cluster.is_fenced = True
@@ -35,34 +33,34 @@ def formed(
     return cluster
 
 
-def serves_all(cluster: CheckedCluster, away: list[int], wanted: int = 0) -> bool:
-    """Whether the other nodes serve every slot, each with `wanted` replicas that confirm."""
+def serves_all(cluster: CheckedCluster, away: list[int]) -> bool:
+    """Whether the other nodes serve every slot."""
     lives = [node.life for node in cluster.nodes if node.life and node.number not in away]
-    serving = [life for life in lives if life.core.ok and confirming(life, lives) >= wanted]
+    serving = [life for life in lives if life.core.ok]
     return SlotSet.joined(life.core.state.me.slots for life in serving) == SlotSet.all()
 
 
 # --- measures ----------------------------------------------------------------------------------------------
 
 
-def failover_ms(shards: int, replicas: int, voters: list[int], witnesses: int, wanted: int) -> float:
+def failover_ms(shards: int, replicas: int, voters: list[int], witnesses: int) -> float:
     """The median time from the kill of a primary until its slots take writes again."""
 
     def once(seed: int) -> int:
-        cluster = formed(shards, replicas, voters, witnesses=witnesses, wanted=wanted, seed=seed)
+        cluster = formed(shards, replicas, voters, witnesses=witnesses, seed=seed)
         killed_ms = cluster.agenda.now_ms
         cluster.crash(1)
-        assert cluster.advance_until(lambda: serves_all(cluster, [1], wanted), TIMEOUT_MS, 1)
+        assert cluster.advance_until(lambda: serves_all(cluster, [1]), TIMEOUT_MS, 1)
         return cluster.agenda.now_ms - killed_ms
 
     return median(map(once, range(3)))
 
 
-@pytest.mark.parametrize(("replicas", "witnesses", "wanted"), [(1, 1, 0), (2, 0, 0), (2, 0, 1)])
-def test_one_and_two_shards_fail_over_as_fast_as_three(replicas: int, witnesses: int, wanted: int) -> None:
-    three_ms = failover_ms(3, replicas, [], 0, wanted)
-    assert failover_ms(1, replicas, [1, 2, 3], witnesses, wanted) <= 1.1 * three_ms
-    assert failover_ms(2, replicas, [1, 2, 3], 0, wanted) <= 1.1 * three_ms
+@pytest.mark.parametrize(("replicas", "witnesses"), [(1, 1), (2, 0)])
+def test_one_and_two_shards_fail_over_as_fast_as_three(replicas: int, witnesses: int) -> None:
+    three_ms = failover_ms(3, replicas, [], 0)
+    assert failover_ms(1, replicas, [1, 2, 3], witnesses) <= 1.1 * three_ms
+    assert failover_ms(2, replicas, [1, 2, 3], 0) <= 1.1 * three_ms
 
 
 LAYOUTS = {  # shards, replicas, witnesses, voters, and the nodes of each zone
@@ -76,47 +74,24 @@ LAYOUTS = {  # shards, replicas, witnesses, voters, and the nodes of each zone
 }
 
 
-@pytest.mark.parametrize(
-    ("fault", "wanted"), [("partition", 1), ("partition", 0), ("power", 0), ("power", 1)]
-)
+@pytest.mark.parametrize("fault", ["partition", "power"])
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_any_one_zone_may_be_lost(layout: str, fault: str, wanted: int) -> None:
-    """A durable shard that is left without a replica serves only reads."""
+def test_any_one_zone_may_be_lost(layout: str, fault: str) -> None:
     shards, replicas, witnesses, voters, zones = LAYOUTS[layout]
 
     def lose(zone: list[int]) -> None:
-        cluster = formed(shards, replicas, voters, witnesses=witnesses, wanted=wanted)
+        cluster = formed(shards, replicas, voters, witnesses=witnesses)
         if fault == "partition":
             cluster.partition([zone])
         else:
             for number in zone:
                 cluster.power_off(number)
         cluster.advance(2 * TIMEOUT_MS)
-        assert cluster.advance_until(lambda: serves_all(cluster, zone, min(wanted, replicas - 1)), TIMEOUT_MS)
+        assert cluster.advance_until(lambda: serves_all(cluster, zone), TIMEOUT_MS)
         assert cluster.settle(20_000) is None
 
     for zone in zones:
         lose(zone)
-
-
-@pytest.mark.parametrize("is_behind", [False, True])
-@pytest.mark.parametrize("voters", [[], [1, 2, 3]], ids=["primaries", "named"])
-def test_a_replica_succeeds_a_short_lived_winner_only_with_its_data(
-    voters: list[int], is_behind: bool
-) -> None:
-    cluster = formed(3, 2, voters, wanted=1)
-    cluster.confirm(1)
-    cluster.silence(1, [7] if is_behind else [])
-    cluster.advance(200)
-    cluster.crash(1)
-    cluster.heal()
-    replicas = {number: cluster.core(number).state.me for number in (4, 7)}
-    assert cluster.advance_until(lambda: any(me.replicas for me in replicas.values()), 3 * TIMEOUT_MS, 1)
-    loser, winner = sorted(replicas, key=lambda number: replicas[number].is_primary)
-    cluster.crash(winner)
-    cluster.advance(TIMEOUT_MS)
-    assert replicas[loser].is_primary != is_behind
-    assert cluster.settle(20_000) is None
 
 
 def test_a_rebooted_primary_that_was_accepted_is_no_copy_after_a_partition() -> None:
@@ -151,23 +126,8 @@ def primary_keeps_the_old_voters() -> None:
     assert cluster.advance_until(lambda: serves_all(cluster, [1]), 5 * TIMEOUT_MS)
 
 
-def only_the_old_voters_know_a_replica() -> None:
-    """Replica 2 misses writes that the newcomer 3 confirms, and then becomes the only voter."""
-    cluster = formed(1, 1, [4], witnesses=2, wanted=1)
-    cluster.partition([[2]])
-    cluster.act(3, lambda core, now_ms: core.replicate(cluster.name_of(1), now_ms))
-    cluster.advance(TIMEOUT_MS // 2)
-    cluster.confirm(1)
-    cluster.partition([[1, 3]])
-    assert cluster.try_set_voters(4, [2])
-    cluster.advance(8 * TIMEOUT_MS)
-    assert cluster.core(2).state.voter_set.sets == ({cluster.name_of(2)},)
-    assert cluster.settle(20_000) is None
-
-
-@pytest.mark.parametrize("scenario", [primary_keeps_the_old_voters, only_the_old_voters_know_a_replica])
-def test_new_voters_respect_what_the_old_ones_granted(scenario: Callable[[], None]) -> None:
-    scenario()
+def test_new_voters_respect_what_the_old_ones_granted() -> None:
+    primary_keeps_the_old_voters()
 
 
 # --- the checkers catch a core that lacks a rule -----------------------------------------------------------
@@ -188,12 +148,6 @@ def test_new_voters_that_do_not_wait_for_leases_are_caught(monkeypatch: pytest.M
     )
     with pytest.raises(InvariantError, match="both serve"):
         primary_keeps_the_old_voters()
-
-
-def test_new_voters_that_learn_nothing_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(VoterSync, "merge", lambda *_: None)
-    with pytest.raises(InvariantError, match="was confirmed"):
-        only_the_old_voters_know_a_replica()
 
 
 def without_joint_majorities(patch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,6 @@ from gossip.errors import ClusterError, NodesConfError, WireError
 from gossip.messages import (
     AuthAck,
     AuthRequest,
-    Fail,
     Message,
     MessageFlag,
     MessageType,
@@ -155,18 +154,6 @@ def test_no_vote_across_stages_or_from_a_copy(
     assert voter.sent(AuthAck)
 
 
-def test_a_candidate_pauses_before_it_asks_a_better_sibling_again(cluster: InstantCluster) -> None:
-    primary, behind, ahead = nodes = cluster.cluster(1, 2, DURABLE)
-    change(cluster, primary, *nodes)
-    ahead.host.processed, ahead.host.age_ms = 200, None
-    behind.batches.clear()
-    drop(cluster, lambda *_: len(behind.batches) > 1_000)
-    cluster.kill(primary)
-    cluster.run(2 * TIMEOUT_MS)
-    assert behind.me.is_replica
-    assert 10 < len(behind.sent(Fail)) < 25
-
-
 # changes
 
 
@@ -288,7 +275,7 @@ def test_new_voters_wait_for_the_lease_from_the_old_ones(cluster: InstantCluster
     assert not serves(primary)
 
 
-def test_a_new_voter_learns_claims_and_replicas_that_it_cannot_hear(cluster: InstantCluster) -> None:
+def test_a_new_voter_learns_claims_that_it_cannot_hear(cluster: InstantCluster) -> None:
     old, second, new, successor = cluster.cluster(2, 1)
     change(cluster, old, old)
     cluster.cut((new, second), (new, successor))
@@ -298,8 +285,6 @@ def test_a_new_voter_learns_claims_and_replicas_that_it_cannot_hear(cluster: Ins
     change(cluster, old, new)
     new = cluster.restart(new)
     assert new.sees(successor).slots == successor.me.slots
-    assert new.core.state.count_replicas(new.sees(successor)) == 1
-    cluster.until(lambda: not new.core.state.enrolled, TIMEOUT_MS)
 
 
 def test_a_replaced_primary_does_not_become_its_own_majority(
@@ -415,7 +400,7 @@ def test_frames_round_trip_and_damage_is_a_wire_error(cluster: InstantCluster, s
         wire.decode(wire.encode(kinds[VoterStep.ACCEPT, False]._replace(proposal=Proposal(1, NEVER_NAMED))))
 
 
-@pytest.mark.parametrize("damage", [b"x", b":1:primaries shoal-accepted 1:", b":1:primaries shoal-enrolled "])
+@pytest.mark.parametrize("damage", [b"x", b":1:primaries shoal-accepted 1:"])
 def test_a_damaged_voters_line_is_an_error(shard: list[Resident], damage: bytes) -> None:
     with pytest.raises(NodesConfError):
         nodes_conf.parse(nodes_conf.dump(shard[0].core.state).replace(b"-voters ", b"-voters " + damage))

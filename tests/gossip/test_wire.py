@@ -220,12 +220,10 @@ headers = st.builds(
     plain_port=u16,
     state_ok=st.booleans(),
     message_flags=st.integers(0, 255).map(lambda bits: bits | MessageFlag.EXT_DATA),
-    history=u64,
     run=u64,
     lineage=st.integers(0, 2**24 - 1),
     voters_tag=u16,
-    history_epoch=u64,
-    replicas=st.integers(0, 255),
+    is_durable=st.booleans(),
 )
 gossip_entries = st.builds(
     GossipEntry,

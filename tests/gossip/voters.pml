@@ -13,7 +13,7 @@
 
      AGREEMENT   competing coordinators never announce different successors
      ELECTIONS   no epoch has two winners
-     ENROLMENT   a fact that a majority has confirmed (a new replica, a claim) is known to a voter of every
+     ENROLMENT   a fact that a majority has confirmed (a claim) is known to a voter of every
                  later election
      LEASE       no candidate wins while the primary's lease lasts
 
@@ -175,7 +175,7 @@ active proctype coordinator() {
   od
 }
 
-#ifdef ENROLMENT /* --- a node has a majority confirm a fact (gossip/unrecorded/enrolment.py, handover.py) ------------ */
+#ifdef ENROLMENT /* --- a node has a majority confirm a fact (gossip/ownership/handover.py) --------------------------- */
 
 inline tell(n, is_heard) {
   informed = informed | only(n);

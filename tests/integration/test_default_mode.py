@@ -6,11 +6,13 @@ import os
 import shutil
 import subprocess
 from contextlib import ExitStack
+from signal import SIGCONT, SIGSTOP
 
 import pytest
 from redis import Redis, RedisError
 
 from ctl.local.execute.prefork import OWN_SERVER
+from programs import program
 from shoal import testing
 from waiting import TIMEOUT_S, wait_until
 
@@ -33,6 +35,12 @@ class Bare:
     def kill(self):
         self._process.kill()
         self._process.wait()
+
+    def signal(self, number):
+        self._process.send_signal(number)
+
+    def cluster_info(self):
+        return self.client.execute_command("CLUSTER", "INFO")
 
     def persistence(self):
         values = self.client.config_get("appendonly", "appendfsync")
@@ -117,3 +125,34 @@ def test_a_member_keeps_its_mode_whatever_the_variable_says(bare, monkeypatch, f
 def test_the_clusters_of_shoal_testing(config, state):
     with testing.Cluster(shards=3, replicas=0, config=config) as cluster:
         assert all(b"cluster_shard_record:" + state in node.call("INFO") for node in cluster.nodes)
+
+
+@pytest.mark.needs("redis-cli")
+def test_a_cluster_that_redis_cli_creates_loses_nothing_to_a_stalled_replica(bare):
+    nodes = {node.port: node for node in [bare("--cluster-enabled", "yes") for _ in range(6)]}
+    addresses = [f"127.0.0.1:{port}" for port in nodes]
+    create = [
+        program("redis-cli"),
+        "--cluster",
+        "create",
+        *addresses,
+        "--cluster-replicas",
+        "1",
+        "--cluster-yes",
+    ]
+    subprocess.run(create, check=True, capture_output=True, timeout=TIMEOUT_S)
+    wait_until(lambda: all("shard_is_in_sync:1" in node.cluster_info() for node in nodes.values()))
+    assert {node.persistence()[0] for node in nodes.values()} == {"durable"}
+    primary = next(iter(nodes.values()))
+    replica = nodes[primary.client.info()["slave0"]["port"]]
+    replica.signal(SIGSTOP)
+    for number in range(100):
+        primary.client.set(f"{{b}}:{number}", "x" * 100_000)
+    primary.kill()
+    replica.signal(SIGCONT)
+    wait_until(
+        lambda: "election_wait_code:not-in-sync" in replica.cluster_info(),
+        "it knows that it may not take over",
+    )
+    primary.start()
+    wait_until(lambda: primary.client.get("{b}:99") and replica.client.dbsize() == 100, not_yet=RedisError)

@@ -9,7 +9,7 @@ import pytest
 import redis
 
 from connections import redis_client, wait_for_log
-from shoal.testing import Cluster, Error
+from shoal.testing import Cluster
 from waiting import wait_until
 
 KEYS = [f"{{06S}}{number}" for number in range(300)]  # the first node's
@@ -24,6 +24,7 @@ class Shards:
     def __init__(self, cluster: Cluster) -> None:
         self.first = cluster.nodes[0]
         self.replica = cluster.join(cluster.start_node(config=IMPATIENT), replica_of=self.first)
+        wait_until(lambda: b"shard_is_in_sync:1" in self.replica.call("CLUSTER", "INFO"), "it is recorded")
         with redis_client(self.first) as node:
             for key in KEYS:
                 eventually(partial(node.set, key, "confirmed"), "writes are confirmed")
@@ -59,29 +60,8 @@ def test_with_an_older_file_it_does_not(shards: Shards) -> None:
     with redis_client(shards.first) as node:
         node.set(KEYS[0], "newer")
     with shards.restart_replica_alone() as node:
-        wait_for_log(
-            shards.replica, "Currently unable to failover: Disconnected from master for longer than allowed"
-        )
+        wait_for_log(shards.replica, "Currently unable to failover: This node has restarted")
         assert node.execute_command("ROLE")[0] == "slave"
-
-
-def test_a_durable_shard_serves_again_after_its_primary_and_one_of_two_replicas_restart() -> None:
-    """The other replica cannot show that it has every confirmed write, so it must stop contesting."""
-    config = {"appendonly": "yes", "min-replicas-to-acknowledge": 1, "cluster-node-timeout": 4000}
-    with Cluster(shards=2, replicas=2, config=config) as cluster:
-        primary, voter = cluster.primary_of("key"), cluster.primary_of("b")
-        restarted, other = cluster.replicas_of("key")
-        wait_until(lambda: primary.call("SET", "key", 1), not_yet=Error)
-        voter.kill()  # so that no node is marked as failed
-        restarted.kill()
-        primary.kill()
-        primary.restart()
-        wait_until(lambda: "Other replicas may have" in (other.directory / "node.log").read_text())
-        restarted.restart()
-        wait_until(lambda: b"master_link_status:up" in restarted.call("INFO", "replication"))
-        voter.restart()
-        cluster.settle()
-        assert cluster.primary_of("key").call("GET", "key") == b"1"
 
 
 def test_it_expires_no_key_while_it_starts(new_cluster: Callable[..., Cluster]) -> None:

@@ -11,12 +11,12 @@ from ctl.autopilot.plan.survey import PATIENCE_S
 from ctl.core.plan.engines import check_compatible
 from ctl.core.plan.steps import PlanError
 from ctl.membership.plan.create import plan_layout, require_empty, why_not_empty, with_voters
-from ctl.membership.plan.placement import Location
-from ctl.roles.plan.voters import VOTERS_MIN
+from ctl.membership.plan.placement import location_of
 from ctl.slots.plan.one_shard import require_one_primary
 from ctl.slots.plan.unsharded import require_agreement
 from ctl.snapshot import ClusterSnapshot, server_name
 from ctl.text import count, listed
+from gossip.placement import VOTERS_MIN
 
 
 def form(spec: Spec, observation: Observation, history: History) -> Decision:
@@ -47,8 +47,8 @@ def form(spec: Spec, observation: Observation, history: History) -> Decision:
         used = "".join(f"; {view.address} {why}" for view in pool if (why := why_not_empty(view)))
         need = f"a cluster of {shape} needs {count(needed, 'empty node')}"
         return escalated(f"{need}, and the pool has {len(empty)}{used}", ADD_NODES)
-    voting = tuple(map(Location.of, witnesses)) if witnesses or spec.shards < VOTERS_MIN else None
-    chosen = select_nodes(tuple(map(Location.of, empty)), spec.shards, spec.replicas + 1, voting)
+    voting = tuple(map(location_of, witnesses)) if witnesses or spec.shards < VOTERS_MIN else None
+    chosen = select_nodes(tuple(map(location_of, empty)), spec.shards, spec.replicas + 1, voting)
     nodes = [empty[at] for at in chosen]
     try:
         require_empty(witnesses)

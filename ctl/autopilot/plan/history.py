@@ -11,7 +11,7 @@ from ctl.autopilot.plan.decision import Observation
 from ctl.autopilot.plan.health import disagreement, is_down, is_unlinked, is_working
 from ctl.autopilot.plan.shape import Shape
 from ctl.changes.plan.change import Attach, Change, Join, Start
-from ctl.membership.plan.placement import Location
+from ctl.membership.plan.placement import location_of
 from ctl.snapshot import Address, ClusterSnapshot, Member
 from gossip.slots import SlotSet
 
@@ -110,7 +110,7 @@ class History:
             failures={key: each for key, each in self.failures.items() if now_s - each.last_s < RETENTION_S},
             moves=tuple(each for each in self.moves if now_s - each[0] < RETENTION_S),
             zones=self.zones
-            | {Location.of(m).zone for m in snapshot.members if m not in snapshot.witnesses} - {""},
+            | {location_of(m).zone for m in snapshot.members if m not in snapshot.witnesses} - {""},
             was_formed=self.was_formed or not snapshot.uncovered,
             links=links,
             dropouts=tuple(each for each in dropouts if now_s - each.at_s < RETENTION_S),

@@ -33,9 +33,10 @@ from ctl.autopilot.plan.spares import (
 )
 from ctl.autopilot.plan.survey import Shard, Survey
 from ctl.changes.plan.change import Failover
-from ctl.membership.plan.placement import Location, Position, best_exchange, best_failovers, best_replica
+from ctl.membership.plan.placement import Position, best_exchange, best_failovers, best_replica, location_of
 from ctl.snapshot import Member
 from ctl.text import count, listed
+from gossip.placement import Location
 
 
 def new_shards(survey: Survey) -> list[Shard]:
@@ -71,7 +72,7 @@ def regroup(survey: Survey) -> Iterator[Proposal]:
     joined = [each for each in others if each.member and spec.shards]
     members = sorted((*members, *joined), key=lambda c: (c.member not in founders, survey.rank(c.address)))
     nodes = members + [each for each in others if each not in joined]
-    witnesses = tuple(map(Location.of, survey.witnesses)) if survey.snapshot.named_voters else None
+    witnesses = tuple(map(location_of, survey.witnesses)) if survey.snapshot.named_voters else None
 
     def select(shard_count: int) -> list[Candidate]:
         locations = tuple(each.location for each in nodes)
@@ -206,7 +207,7 @@ def spread_primaries(survey: Survey) -> Iterator[Proposal]:
         return is_working(node) and config.get("cluster-replica-no-failover") != "yes"
 
     nodes = {Position(at, n): node for at, shard in enumerate(shards) for n, node in enumerate(shard.nodes)}
-    voters = [Location.of(voter) for voter in snapshot.voters] if snapshot.named_voters else None
+    voters = [location_of(voter) for voter in snapshot.voters] if snapshot.named_voters else None
     barred = {position for position, node in nodes.items() if not may_lead(node)}
     chain = best_failovers([shard.locations for shard in shards], voters, barred=barred)
     if not (replicas := [nodes[position] for position in chain]):

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterable
 from functools import lru_cache
 
-from ctl.membership.plan.placement import Location, choose_voters, cost
-from ctl.roles.plan.voters import VOTERS_MIN
+from ctl.membership.plan.placement import cost
+from gossip.placement import VOTERS_MIN, Location, choose_voters
 
 
 @lru_cache(maxsize=16)  # a settled cluster asks the same at every observation

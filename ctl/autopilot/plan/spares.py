@@ -13,11 +13,12 @@ from ctl.changes.plan.change import Attach, CopyUsers, Join, Leave, Start, Step,
 from ctl.core.plan.engines import clash
 from ctl.membership.plan.add_remove import needs_new_id
 from ctl.membership.plan.create import why_not_empty
-from ctl.membership.plan.placement import Location, best_replica
+from ctl.membership.plan.placement import best_replica, location_of
 from ctl.roles.plan.voters import voter_steps, wanted_voters
 from ctl.slots.plan.capacity import shortages
 from ctl.snapshot import Address, Member, NodeView, server_name
 from ctl.text import listed
+from gossip.placement import Location
 
 ADD_NODES = "Start an empty node, and list it under `nodes` in the autopilot's file."
 FAULTY_MAX = 3
@@ -37,7 +38,7 @@ class Candidate:
     def of(cls, node: Member | NodeView) -> Candidate:
         view, member = (node.view, node) if isinstance(node, Member) else (node, None)
         assert view is not None, "a candidate answers"
-        return cls(view.address, Location.of(view), view, member)
+        return cls(view.address, location_of(view), view, member)
 
     @property
     def node_id(self) -> str:
@@ -73,7 +74,7 @@ def spares(survey: Survey, needed: int = 1) -> list[Candidate]:
     if observation.free and len(_faulty(survey)) < FAULTY_MAX:
         # They share an address, since only one is started at a time.
         address = min(observation.free, key=survey.keeps_failing)
-        used = Counter(Location.of(node).zone for shard in survey.shards for node in shard.nodes)
+        used = Counter(location_of(node).zone for shard in survey.shards for node in shard.nodes)
         zones = sorted(survey.history.zones, key=lambda zone: (used[zone], zone)) or [""]
         found += [Candidate(address, Location(address.host, zone)) for zone in zones * needed]
     return found
@@ -103,7 +104,7 @@ def reliable(survey: Survey, candidates: Sequence[Candidate], needed: int = 1) -
 
 def farthest(candidates: Sequence[Candidate], members: Iterable[Member]) -> Candidate:
     """The candidate whose zone and host have the fewest of these members."""
-    taken = [Location.of(member) for member in members] or [Location("")]
+    taken = [location_of(member) for member in members] or [Location("")]
     return candidates[best_replica([taken], [each.location for each in candidates])[0]]
 
 

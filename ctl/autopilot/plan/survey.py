@@ -19,9 +19,10 @@ from ctl.autopilot.plan.shape import NO_SHARD, WITNESS
 from ctl.autopilot.plan.spec import Spec
 from ctl.changes.plan.change import Change, Roster, Step
 from ctl.inspection import Inspection
-from ctl.membership.plan.placement import Location
+from ctl.membership.plan.placement import location_of
 from ctl.roles.plan.durable import required_by
 from ctl.snapshot import Address, ClusterSnapshot, Member, owners
+from gossip.placement import Location
 
 VERB = "autopilot"
 PATIENCE_S = 30.0
@@ -49,7 +50,7 @@ class Shard:
 
     @property
     def locations(self) -> list[Location]:
-        return [Location.of(node) for node in self.nodes]
+        return [location_of(node) for node in self.nodes]
 
     @property
     def name(self) -> str:

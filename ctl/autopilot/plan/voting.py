@@ -13,18 +13,11 @@ from ctl.autopilot.plan.health import took_place_of
 from ctl.autopilot.plan.spares import Candidate, add, farthest, no_spare, objection, reliable, spares
 from ctl.autopilot.plan.survey import Survey
 from ctl.core.plan.steps import PlanError
-from ctl.membership.plan.placement import Location
 from ctl.roles.plan.records import lacking_records, support_records
-from ctl.roles.plan.voters import (
-    VOTERS_MIN,
-    WITNESS_ZONE,
-    are_capable,
-    voter_steps,
-    wanted_voters,
-    with_witness,
-)
+from ctl.roles.plan.voters import WITNESS_ZONE, are_capable, voter_steps, wanted_voters, with_witness
 from ctl.snapshot import Address
 from ctl.text import count, listed
+from gossip.placement import VOTERS_MIN, Location
 
 IN_PROGRESS = "a change of the voters is in progress"
 EMPTY_WITNESS = "Start an empty Shoal node there, or change `witnesses` in the autopilot's file."

@@ -14,7 +14,7 @@ from ctl.core.plan.proxy import proxy_urls
 from ctl.core.render.formatting import health, memory, plural, primary_of, state_of, urgency
 from ctl.health.plan.check import Condition, condition, condition_by, lasting
 from ctl.health.plan.findings.finding import Finding
-from ctl.membership.plan.placement import Location
+from ctl.membership.plan.placement import location_of
 from ctl.snapshot import ClusterSnapshot, Member, NodeView, role_of
 from ctl.text import listed, one_line, shortened, span
 from gossip.slots import SLOT_COUNT, SlotSet
@@ -144,7 +144,7 @@ def _with_zones(
     columns: tuple[str, ...], rows: Sequence[list[Text]], nodes: Sequence[Member | NodeView]
 ) -> tuple[str, ...]:
     """Appends each node's zone to its row if any has one, and returns the columns."""
-    zones = [Location.of(node).zone for node in nodes]
+    zones = [location_of(node).zone for node in nodes]
     if not any(zones):
         return columns
     for row, zone in zip(rows, zones, strict=True):

@@ -78,7 +78,6 @@ CHECKS: tuple[Check, ...] = (
     clocks.clock_skew,
     replication.missing_records,
     replication.replicas_out_of_sync,
-    replication.unresolved_elections,
     replication.unconfirmed_writes,
     replication.replica_count,
     replication.barred_failovers,

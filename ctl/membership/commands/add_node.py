@@ -23,7 +23,7 @@ from ctl.local.execute.membership import next_port, would_require_key
 from ctl.membership.execute.create import resolve
 from ctl.membership.plan.add_remove import check_role, place_node, plan_add, zones_of
 from ctl.membership.plan.create import require_empty
-from ctl.membership.plan.placement import Location
+from ctl.membership.plan.placement import location_of
 from ctl.roles.execute.durable import to_cache
 from ctl.roles.plan.failover import find_one
 from ctl.roles.plan.records import lacks_voters, with_voter
@@ -31,6 +31,7 @@ from ctl.roles.plan.voters import WITNESS_ZONE, with_witness
 from ctl.slots.plan import one_shard
 from ctl.slots.plan.unsharded import require_agreement
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, server_name
+from gossip.placement import Location
 
 
 @click.command("add-node", cls=Verb, example="ctl cluster add-node 10.0.0.7:6379 --replica")
@@ -93,7 +94,7 @@ def command(
                     fleet, snapshot, "add-node", f"{at} is already a member of the cluster", ()
                 )
         if view is not None:
-            locations = [Location.of(view)]
+            locations = [location_of(view)]
         else:
             locations = [Location(at.host, each) for each in _zones(snapshot, zone, witness=witness)]
         if snapshot.is_one_shard and not (replica or replica_of or witness):

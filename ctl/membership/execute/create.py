@@ -43,9 +43,10 @@ from ctl.membership.plan.create import (
 )
 from ctl.roles.execute.voters import await_records, set_voters
 from ctl.roles.plan.durable import single_failure_note
-from ctl.roles.plan.voters import VOTERS_MIN, WITNESS_ZONE, too_few_nodes
+from ctl.roles.plan.voters import WITNESS_ZONE, too_few_nodes
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, NodeView
 from ctl.text import count, listed
+from gossip.placement import VOTERS_MIN
 from node.resp.client import LinkError, ReplyError
 
 CLEAN_UP_TIMEOUT_S = 3.0

@@ -12,17 +12,18 @@ from ctl.access.plan.copy_users import UsersToCopy
 from ctl.changes.plan.change import Attach, CopyUsers, Join, Leave, Move, Start, Step, Stop
 from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.health.plan.findings.finding import count
-from ctl.membership.plan.placement import Location, best_replica, cost
+from ctl.membership.plan.placement import best_replica, cost, location_of
 from ctl.roles.plan.failover import find_one
-from ctl.roles.plan.voters import VOTERS_MIN, before_joining, before_leaving
+from ctl.roles.plan.voters import before_joining, before_leaving
 from ctl.slots.plan.moves import moves_of, owners_of, require_stable_slots
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from gossip.placement import VOTERS_MIN, Location
 
 
 def zones_of(snapshot: ClusterSnapshot) -> list[str]:
     """The zones that the nodes with data report; only the empty name if they report none."""
     members = (member for member in snapshot.members if member not in snapshot.witnesses)
-    return sorted({Location.of(member).zone for member in members} - {""}) or [""]
+    return sorted({location_of(member).zone for member in members} - {""}) or [""]
 
 
 def place_node(
@@ -50,12 +51,12 @@ def _able_primaries(snapshot: ClusterSnapshot, but: str = "") -> list[Member]:
 
 
 def _live_shard(snapshot: ClusterSnapshot, primary: Member) -> list[Location]:
-    return [Location.of(m) for m in (primary, *snapshot.replicas_of(primary.node_id)) if m.healthy]
+    return [location_of(m) for m in (primary, *snapshot.replicas_of(primary.node_id)) if m.healthy]
 
 
 def _new_primaries(snapshot: ClusterSnapshot, leaving: Member) -> list[Member]:
     """The primary that each replica of `leaving` will follow."""
-    replicas = [Location.of(replica) for replica in snapshot.replicas_of(leaving.node_id)]
+    replicas = [location_of(replica) for replica in snapshot.replicas_of(leaving.node_id)]
     able = _able_primaries(snapshot, but=leaving.node_id) if replicas else []
     shards = [_live_shard(snapshot, primary) for primary in able]
     chosen: dict[int, Member] = {}

@@ -43,19 +43,13 @@ from ctl.core.plan.steps import (
     UnmetCondition,
     first_unmet,
 )
-from ctl.membership.plan.placement import LEVELS, Location, confining_domain, critical_domains, lay_out
+from ctl.membership.plan.placement import confining_domain, lay_out, location_of
 from ctl.roles.plan.durable import awaits_first_ack
-from ctl.roles.plan.voters import (
-    VOTERS_MIN,
-    are_capable,
-    needs_voters,
-    require_capable,
-    select,
-    too_few_nodes,
-)
+from ctl.roles.plan.voters import are_capable, needs_voters, require_capable, too_few_nodes
 from ctl.slots.plan.allocate import even_ranges
 from ctl.snapshot import FEW_NODES, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
+from gossip.placement import LEVELS, VOTERS_MIN, Location, critical_domains, select
 from gossip.slots import SlotSet
 
 WAVE_NODES = 128
@@ -157,7 +151,7 @@ def plan_layout(nodes: Sequence[NodeView], replicas_per_primary: int, *, by_zone
     hosts count.
     """
     count = primary_count(len(nodes), replicas_per_primary)
-    groups = lay_out([Location.of(node) if by_zone else Location(node.address.host) for node in nodes], count)
+    groups = lay_out([location_of(node) if by_zone else Location(node.address.host) for node in nodes], count)
     shards = tuple(
         PlannedShard(nodes[primary], slots, tuple(nodes[replica] for replica in replicas))
         for (primary, *replicas), slots in zip(groups, even_ranges(count), strict=True)
@@ -169,21 +163,21 @@ def _notes(shards: Sequence[PlannedShard], voters: Sequence[NodeView] = ()) -> t
     notes = []
     if len(voters or shards) < VOTERS_MIN:
         notes.append("Fewer than three primaries: if one fails, no majority is left to elect its replica.")
-    everywhere = [Location.of(node) for shard in shards for node in shard.nodes]
+    everywhere = [location_of(node) for shard in shards for node in shard.nodes]
     if not confining_domain(everywhere, "host"):
         notes += [
             f"{replica.address} is on the same host as its primary {shard.primary.address}."
             for shard in shards
             for replica in shard.replicas
-            if confining_domain([Location.of(shard.primary), Location.of(replica)], "host")
+            if confining_domain([location_of(shard.primary), location_of(replica)], "host")
         ]
     if not confining_domain(everywhere, "zone"):
         notes += [
             f"The whole shard of {shard.primary.address} is in zone {zone}: other zones have too few nodes."
             for shard in shards
-            if shard.replicas and (zone := confining_domain([*map(Location.of, shard.nodes)], "zone"))
+            if shard.replicas and (zone := confining_domain([*map(location_of, shard.nodes)], "zone"))
         ]
-    voting = [Location.of(node) for node in voters or [shard.primary for shard in shards]]
+    voting = [location_of(node) for node in voters or [shard.primary for shard in shards]]
     for level in LEVELS:
         critical = critical_domains(voting, level)
         if critical and len(voting) >= VOTERS_MIN and not confining_domain(everywhere, level):
@@ -208,7 +202,7 @@ def with_voters(
     if not (named or witnesses):
         return layout
     require_capable(nodes)
-    voters = tuple(nodes[at] for at in select([Location.of(node) for node in nodes], len(witnesses)))
+    voters = tuple(nodes[at] for at in select([location_of(node) for node in nodes], len(witnesses)))
     if not voters:
         raise too_few_nodes()
     return Layout(layout.shards, _notes(layout.shards, voters), voters, tuple(witnesses))

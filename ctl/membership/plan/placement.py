@@ -11,33 +11,21 @@ the first, and failovers improve the second. Both are local searches, which stay
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 from ctl.snapshot import Member, NodeView
-
-Level = Literal["zone", "host"]
-LEVELS: tuple[Level, ...] = ("zone", "host")
+from gossip.placement import LEVELS, Level, Location, census, choose_voters, tolerated
 
 
-class Location(NamedTuple):
-    """Where a node runs. An empty host or zone is unknown, and counts as shared with no other node."""
-
-    host: str
-    zone: str = ""
-
-    @classmethod
-    def of(cls, node: Member | NodeView) -> Location:
-        """The location that a node reports. The zone of a member that did not answer is unknown."""
-        if isinstance(node, Member):
-            return cls.of(node.view) if node.view else cls(node.host)
-        return cls(node.address.host, node.info.get("availability_zone", ""))
-
-    def domain(self, level: Level) -> str:
-        return self.zone if level == "zone" else self.host
+def location_of(node: Member | NodeView) -> Location:
+    """The location that a node reports. The zone of a member that did not answer is unknown."""
+    if isinstance(node, Member):
+        return location_of(node.view) if node.view else Location(node.host)
+    return Location(node.address.host, node.info.get("availability_zone", ""))
 
 
 Shard = Sequence[Location]
@@ -71,7 +59,7 @@ def cost(shards: Sequence[Shard], voters: Sequence[Location] | None = None) -> C
     primaries = [shard[0] for shard in shards]
     total = _shards_score(*shards)
     excess = _excess(primaries if voters is None else voters)
-    spread = tuple(_pairs(_census(primaries, level).values()) for level in LEVELS)
+    spread = tuple(_pairs(census(primaries, level).values()) for level in LEVELS)
     return Cost(total[:2], total[2:4], excess, spread, total[4:])
 
 
@@ -81,17 +69,12 @@ def confining_domain(shard: Shard, level: Level) -> str:
     return domains.pop() if len(domains) == 1 else ""
 
 
-def critical_domains(voters: Sequence[Location], level: Level) -> list[str]:
-    """The zones or hosts whose loss leaves no majority of the voters, those with the most voters first."""
-    return [name for name, held in _census(voters, level).most_common() if held > _tolerated(len(voters))]
-
-
 def lay_out(nodes: Sequence[Location], shard_count: int) -> list[list[int]]:
     """Divides new nodes into shards whose sizes differ by at most one. Each lists its primary first.
 
     Where locations make no difference, the first nodes are the primaries, and get the others in turn.
     """
-    zones, hosts = (_census(nodes, level) for level in LEVELS)
+    zones, hosts = (census(nodes, level) for level in LEVELS)
     order = sorted(range(len(nodes)), key=lambda at: (-zones[nodes[at].zone], -hosts[nodes[at].host]))
     primaries = sorted(order[at] for at in choose_voters([nodes[at] for at in order], shard_count))
     replicas = sorted(set(order) - set(primaries))
@@ -104,42 +87,6 @@ def lay_out(nodes: Sequence[Location], shard_count: int) -> list[list[int]]:
     return sorted([group[0], *sorted(group[1:])] for group in groups)
 
 
-def choose_voters(
-    candidates: Sequence[Location], count: int, keep: Collection[int] = (), *, required: Collection[int] = ()
-) -> list[int]:
-    """Chooses `count` candidates, or all if there are fewer, spread evenly over zones and hosts.
-
-    Those in `keep`, such as the present voters, are passed over only to protect the majority. Those in
-    `required`, such as witnesses, are chosen first.
-    """
-    count = min(count, len(candidates))
-    tolerated = _tolerated(count)
-    zones = {node.zone: 0 for node in candidates}
-    hosts = {node.host: 0 for node in candidates}
-
-    def rank(at: int) -> Score:
-        host, zone = candidates[at]
-        in_zone, on_host = zones[zone], hosts[host]
-        return (
-            at not in required,
-            in_zone >= tolerated,
-            on_host >= tolerated,
-            at not in keep,
-            in_zone,
-            on_host,
-        )
-
-    left, chosen = list(range(len(candidates))), []
-    for _ in range(count):
-        best = min(left, key=rank)
-        left.remove(best)
-        chosen.append(best)
-        host, zone = candidates[best]
-        zones[zone] += bool(zone)
-        hosts[host] += bool(host)
-    return sorted(chosen)
-
-
 def best_replica(shards: Sequence[Shard], candidates: Sequence[Location]) -> tuple[int, int]:
     """Chooses one more replica for one of the smallest shards. Returns (candidate, shard).
 
@@ -148,8 +95,8 @@ def best_replica(shards: Sequence[Shard], candidates: Sequence[Location]) -> tup
     """
     size = min(map(len, shards))
     smallest = [at for at, shard in enumerate(shards) if len(shard) == size]
-    waiting = {level: _census((node for at in smallest for node in shards[at]), level) for level in LEVELS}
-    present = {level: _census((node for shard in shards for node in shard), level) for level in LEVELS}
+    waiting = {level: census((node for at in smallest for node in shards[at]), level) for level in LEVELS}
+    present = {level: census((node for shard in shards for node in shard), level) for level in LEVELS}
 
     def urgency(at: int) -> Score:
         return (
@@ -186,17 +133,17 @@ def best_failovers(
     This is usually one. If a crowded domain has no replica in an empty one, it is a chain through other
     domains, which lowers the cost only as a whole. Without `voters`, the primaries vote.
     """
-    held = {level: _census((shard[0] for shard in shards), level) for level in LEVELS}
-    tolerated = _tolerated(len(shards)) if voters is None else len(shards)
+    held = {level: census((shard[0] for shard in shards), level) for level in LEVELS}
+    most = tolerated(len(shards)) if voters is None else len(shards)
 
     def change(chain: tuple[Position, ...]) -> Score:
         excess, spread = [], []
         for level in LEVELS:
-            gained = _census((shards[shard][node] for shard, node in chain), level)
-            gained.subtract(_census((shards[shard][0] for shard, _ in chain), level))
+            gained = census((shards[shard][node] for shard, node in chain), level)
+            gained.subtract(census((shards[shard][0] for shard, _ in chain), level))
             before = [held[level][name] for name in gained]
             after = [held[level][name] + number for name, number in gained.items()]
-            excess.append(_beyond(tolerated, after) - _beyond(tolerated, before))
+            excess.append(_beyond(most, after) - _beyond(most, before))
             spread.append(_pairs(after) - _pairs(before))
         promoted = _shards_score(*((*shards[shard][node:], *shards[shard][:node]) for shard, node in chain))
         return (*excess, *spread, *_minus(promoted, _shards_score(*(shards[shard] for shard, _ in chain))))
@@ -253,7 +200,7 @@ def _exchanges(
     """
     ours = shards[one]
     for level in levels:
-        for domain, held in _census(ours, level).items():
+        for domain, held in census(ours, level).items():
             if held < 2:
                 continue
             leaving = {ours[i]: i for i in range(1, len(ours)) if ours[i].domain(level) == domain}
@@ -285,7 +232,7 @@ def _varied(nodes: Sequence[Location]) -> list[Level]:
 @lru_cache(maxsize=4096)
 def _shard_score(shard: tuple[Location, ...]) -> Score:
     """One shard's part of `confined_shards`, `colocated_nodes` and `replicas_beside_primary`."""
-    held = {level: _census(shard, level) for level in LEVELS}
+    held = {level: census(shard, level) for level in LEVELS}
     return (
         *(bool(confining_domain(shard, level)) for level in LEVELS),
         *(_pairs(held[level].values()) for level in LEVELS),
@@ -301,17 +248,8 @@ def _minus(one: Score, other: Score) -> Score:
     return tuple(a - b for a, b in zip(one, other, strict=True))
 
 
-def _census(nodes: Iterable[Location], level: Level) -> Counter[str]:
-    """The number of nodes in each known domain."""
-    return Counter(name for node in nodes if (name := node.domain(level)))
-
-
 def _pairs(sizes: Iterable[int]) -> int:
     return sum(size * (size - 1) // 2 for size in sizes)
-
-
-def _tolerated(voter_count: int) -> int:
-    return (voter_count - 1) // 2
 
 
 def _beyond(limit: int, sizes: Iterable[int]) -> int:
@@ -319,4 +257,4 @@ def _beyond(limit: int, sizes: Iterable[int]) -> int:
 
 
 def _excess(voters: Sequence[Location]) -> Score:
-    return tuple(_beyond(_tolerated(len(voters)), _census(voters, level).values()) for level in LEVELS)
+    return tuple(_beyond(tolerated(len(voters)), census(voters, level).values()) for level in LEVELS)

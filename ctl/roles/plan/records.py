@@ -14,8 +14,9 @@ from ctl.core.plan.engines import is_supported_shoal
 from ctl.core.plan.steps import PlanError
 from ctl.roles.plan.durable import CONFIRMED, POLICY, confirmation, unrecorded_replica
 from ctl.roles.plan.modes import CACHE
-from ctl.roles.plan.voters import VOTERS_MIN, best_voters, voter_steps, wanted_voters, with_witness
+from ctl.roles.plan.voters import best_voters, voter_steps, wanted_voters, with_witness
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
+from gossip.placement import VOTERS_MIN
 
 
 def support_records(nodes: Iterable[NodeView]) -> bool:

@@ -22,22 +22,24 @@ from ctl.core.plan.steps import (
     Stage,
     UnmetCondition,
 )
-from ctl.membership.plan.placement import LEVELS, Location, choose_voters, critical_domains
+from ctl.membership.plan.placement import location_of
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView, majority_of, server_name
 from ctl.text import count, listed
+from gossip.placement import (
+    LEVELS,
+    PREFERRED_SIZE,
+    SIZES,
+    VOTERS_MIN,
+    Location,
+    critical_domains,
+    select,
+)
 
-SIZES = (3, 5, 7)
-VOTERS_MIN = SIZES[0]
-"""Of two voters, the survivor of a failure is not a majority."""
-PREFERRED_SIZE = 5
 WITNESS_ZONE = "witness"
 """The zone of a witness that ctl starts, if the other nodes have zones."""
 AUTO = "ctl cluster voters --auto"
 FORCE = "ctl cluster voters --force"
 SWITCH_BACK = "First return to Redis's rule: `ctl cluster voters --primaries`."
-WITHOUT_RECORDS = (
-    "Without records, durable shards may serve stale reads, and lose writes in overlapping failures."
-)
 FORCE_WARNING = (
     "The voters that do not answer must be stopped for good. If they still run, or start again with their "
     "files, two primaries may accept writes for the same slots."
@@ -58,23 +60,6 @@ def check_write_alone(node_count: int, *, durable: bool, voters: bool | None) ->
             "--write-alone needs named voters, which record the surviving node",
             "Leave out --no-voters." if voters is False else "Add --witness, for a third vote.",
         )
-
-
-def select(
-    candidates: Sequence[Location], witness_count: int, keep: Collection[int] = (), size: int = PREFERRED_SIZE
-) -> list[int]:
-    """The indexes of the voters among `candidates`, which begin with the witnesses; none if they are too few.
-
-    There are `size` voters, unless only another number survives the loss of any zone or host.
-    """
-
-    def rank(chosen: list[int]) -> tuple[int, ...]:
-        locations = [candidates[at] for at in chosen]
-        return (*(bool(critical_domains(locations, level)) for level in LEVELS), abs(len(chosen) - size))
-
-    sizes = (each for each in SIZES if min(witness_count, SIZES[-1]) <= each <= len(candidates))
-    choices = (choose_voters(candidates, each, keep, required=range(witness_count)) for each in sizes)
-    return min(choices, key=rank, default=[])
 
 
 def wanted_voters(
@@ -106,11 +91,11 @@ def _wanted(
     named = snapshot.named_voters
     witnesses = {*witnesses, *(member.node_id for member in snapshot.witnesses)}
     members = [member for member in snapshot.members if member.node_id not in without]
-    first = joining | {m.node_id: Location.of(m) for m in members if m.node_id in witnesses}
+    first = joining | {m.node_id: location_of(m) for m in members if m.node_id in witnesses}
     # Any other empty primary waits for slots or for a shard; a vote would turn it into a witness.
     able = [m for m in members if m.node_id in named or (m.healthy and (m.line.slots or not m.is_primary))]
     able.sort(key=lambda member: (not member.healthy, not member.is_primary))
-    candidates = first | {member.node_id: Location.of(member) for member in able}
+    candidates = first | {member.node_id: location_of(member) for member in able}
     ids = list(candidates)
     keep = {at for at, node in enumerate(ids) if node in named}
     chosen = select(list(candidates.values()), len(first), keep, len(named) or PREFERRED_SIZE)
@@ -206,7 +191,7 @@ def with_witness(
     """
     require_support(snapshot)
     require_capable([view] if view else [])
-    node, location = (view.myself.node_id, Location.of(view)) if view else ("", Location(address.host, zone))
+    node, location = (view.myself.node_id, location_of(view)) if view else ("", Location(address.host, zone))
     down = {member.node_id for member in snapshot.members if not member.healthy}
     voters = _wanted(snapshot, down, (), {node: location})
     if not voters:
@@ -282,8 +267,8 @@ def voter_risks(snapshot: ClusterSnapshot, steps: Iterable[Step]) -> tuple[str, 
     if step is None or step.address is not None:
         return ()
     if step.voters:
-        before = [Location.of(member) for member in snapshot.voters]
-        after = [Location.of(member) for member in snapshot.members if member.node_id in step.voters]
+        before = [location_of(member) for member in snapshot.voters]
+        after = [location_of(member) for member in snapshot.members if member.node_id in step.voters]
         return tuple(
             f"If {level} {critical[0]} fails afterwards, no majority of the voters is left."
             for level in LEVELS

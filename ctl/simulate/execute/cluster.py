@@ -193,7 +193,11 @@ class SimulatedCluster(Cluster):
             return ShardState("no-primary", "", len(replicas), candidates, 0)
         name = self._member_of(primary).name
         return ShardState(
-            _refusal(primary, replicas), name, len(replicas), candidates, _confirmations(primary)
+            _refusal(primary, replicas),
+            name,
+            len(replicas),
+            candidates,
+            primary.core.settings.confirming_replicas,
         )
 
     def accepts_writes(self, member: Member) -> bool:
@@ -218,15 +222,10 @@ class SimulatedCluster(Cluster):
         return True
 
 
-def _confirmations(primary: Life) -> int:
-    settings = primary.core.settings
-    return 0 if settings.may_degrade else settings.must_acknowledge
-
-
 def _refusal(primary: Life, replicas: Iterable[Life]) -> Cause | None:
     """Why the primary accepts no writes; None if it does."""
     if not primary.core.ok:
         return _CAUSES.get(primary.core.down, "rejoining")
-    needed = _confirmations(primary)
+    needed = primary.core.settings.confirming_replicas
     confirming = (life.core.may_confirm and life.host.stream() is StreamState.UP for life in replicas)
     return "unconfirmed" if needed and sum(confirming) < needed else None

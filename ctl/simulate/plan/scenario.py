@@ -15,7 +15,7 @@ from typing import Literal
 from ctl.core.plan.steps import ArgumentError, PlanError
 from ctl.health.plan.findings.finding import names
 from ctl.inspection import Inspection
-from ctl.membership.plan.placement import Location
+from ctl.membership.plan.placement import location_of
 from ctl.node_names import split_names
 from ctl.roles.plan.failover import find_one
 from ctl.simulate.plan.directives import settings_of
@@ -183,7 +183,7 @@ def _require_served(inspection: Inspection, absent: frozenset[Member]) -> None:
 
 def _usual_fault(inspection: Inspection) -> tuple[Kind, str]:
     snapshot = inspection.snapshot
-    zones = {Location.of(member).zone for member in snapshot.voters} - {""}
+    zones = {location_of(member).zone for member in snapshot.voters} - {""}
     return (
         ("power-off", f"zone:{min(zones)}") if len(zones) > 1 else ("kill", snapshot.slot_owners[0].node_id)
     )
@@ -241,7 +241,7 @@ def _notes(scenario: Scenario) -> Iterator[str]:
         yield f"{names(behind, 'is')} not in sync now, and simulated as never catching up."
     if not scenario.keeps_records and any(each.minimum_copies for each in scenario.settings.values()):
         yield (
-            "The durable shards have no records, so the weaker rules are simulated. Records need named"
+            "The durable shards have no records, so they fail over as in a cache. Records need named"
             " voters, and Shoal on every node."
         )
     present = [member for member in members if member not in absent]

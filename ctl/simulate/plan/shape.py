@@ -14,7 +14,7 @@ from string import ascii_lowercase
 from ctl.core.plan.steps import ArgumentError
 from ctl.inspection import Inspection, NodeFacts
 from ctl.membership.plan.create import primary_count
-from ctl.membership.plan.placement import Location, lay_out
+from ctl.membership.plan.placement import lay_out
 from ctl.roles.plan.durable import POLICY, durable_directives
 from ctl.roles.plan.modes import CACHE
 from ctl.roles.plan.voters import WITNESS_ZONE, check_write_alone, needs_voters, too_few_nodes, wanted_voters
@@ -22,6 +22,7 @@ from ctl.simulate.plan.directives import settings_of
 from ctl.slots.plan.allocate import even_ranges
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
 from ctl.text import count
+from gossip.placement import Location
 from gossip.slots import SlotSet
 
 BASE_PORT = 7000

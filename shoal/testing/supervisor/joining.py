@@ -15,8 +15,8 @@ from ctl.errors import CtlError
 from ctl.membership.execute import create
 from ctl.membership.plan.convergence import unmet_condition
 from ctl.membership.plan.create import in_cluster, meet_command, plan_layout, with_voters
-from ctl.roles.plan.voters import VOTERS_MIN
 from ctl.snapshot import Address, ClusterSnapshot, NodeView
+from gossip.placement import VOTERS_MIN
 from shoal.testing.setups import TIMEOUT_S
 from shoal.testing.supervisor.rig import ignore
 

@@ -109,16 +109,6 @@ def test_the_last_node_in_sync_takes_over(simulate: Any) -> None:
     assert document["shards"][0]["primary"] == "10.0.0.7:7006"
 
 
-def test_a_replica_that_may_lack_confirmed_writes_stalls_a_shard_without_a_record(simulate: Any) -> None:
-    never_stale = "--node-option cluster-replica-validity-factor=0"  # else that becomes its last reason
-    document = simulate(
-        f"--nodes 9 --replicas 2 --durable --no-voters --kill 7000,7003 {never_stale}", status=1
-    )
-    assert "have no records" in document["notes"][0]
-    assert obstacles(document) == ["stalled", "full-coverage", "full-coverage"]
-    assert "may have confirmed writes" in document["shards"][0]["obstacle"]["text"]
-
-
 def test_clients_are_on_the_side_of_most_primaries(simulate: Any) -> None:
     document = simulate("--nodes 6 --cut-off 7001,7002,7003")
     assert document["shards"][0]["primary"] == "10.0.0.4:7003"

@@ -210,14 +210,16 @@ def test_loss_jitter_and_slow_commands_cause_no_failover(minutes: int) -> None:
 
 
 @pytest.mark.parametrize("seed", slow_after(1, range(30)))
-def test_overlapping_faults_lose_no_confirmed_write(seed: int) -> None:
+def test_overlapping_faults_lose_no_replicated_key(seed: int) -> None:
     """They last for seconds, so that evidence decides, not the node timeout."""
-    cluster = Cluster(seed, 6, Settings(must_acknowledge=1))
+    cluster = Cluster(seed, 6, Settings())
     cluster.form(1)
     cluster.advance(3_000)
-    cluster.confirm(1)
+    cluster.hold_keys()
     Chaos(cluster, Random(seed), 2_000, moves=False).run(25_000)
     assert cluster.settle(240_000) is None
+    assert cluster.keys is not None
+    cluster.keys.check()
 
 
 @pytest.mark.parametrize("seed", slow_after(2, range(20)))

@@ -5,7 +5,8 @@
    for votes (gossip/elections/election.py). The primary never hears of its victory.
 
    PREPARE is one step here; register.pml has its details. An ACCEPT may reach any of the three voters, so
-   they also act on values that are never chosen. Open votes are on disk.
+   they also act on values that are never chosen. A vote stays open while its candidate is silent, also after a restart
+   (keeper.py).
 
    Each NO_... switch removes one rule. FINISHES fails if a record can become active. */
 

@@ -61,6 +61,22 @@ def test_a_shard_writes_through_the_death_of_each_node() -> None:
 # losses
 
 
+def test_a_cache_gets_no_record_while_the_winner_of_its_election_is_silent() -> None:
+    cluster = DurableCluster(1, 4, Settings(node_timeout_ms=TIMEOUT_MS))
+    cluster.form(1, witnesses=2, voters=(1, 3, 4))
+    cluster.recover()
+    cluster.on_win = lambda number: cluster.agenda.after(0, lambda: cluster.partition([[number]]))
+    cluster.crash(1)
+    assert cluster.advance_until(lambda: cluster.core(2).state.me.is_primary, LONG_MS)
+    cluster.on_win = None
+    cluster.start(1)
+    cluster.configure([1, 2, 3, 4], is_durable=True)
+    assert cluster.advance_until(lambda: cluster.core(1).ok, 2 * LONG_MS)
+    assert not cluster.advance_until(lambda: cluster.core(1).record is not None, LONG_MS)
+    cluster.recover()
+    assert in_sync(cluster) == {1, 2}
+
+
 def test_nothing_is_lost_when_a_forgotten_replica_returns() -> None:
     cluster = formed(2, 2, (2, 4, 5))
     cluster.crash(3)

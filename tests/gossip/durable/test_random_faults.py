@@ -31,7 +31,7 @@ def test_a_seed_has_a_replica_stand_in_and_hand_back() -> None:
 
 
 def test_a_lost_disk_during_a_change_of_voters_needs_no_force() -> None:
-    counts = voter_chaos.play(312, records=True).counts
+    counts = voter_chaos.play(312).counts
     assert (counts["lost disks"], counts["forced failovers after a lost disk"]) == (1, 0)
 
 

@@ -8,7 +8,6 @@ from random import Random
 
 import pytest
 
-from gossip.admin import FailoverMode
 from gossip.settings import Settings, StreamState
 from gossip.testing.checkers import unsettled
 from gossip.testing.cluster import Cluster, Life
@@ -20,8 +19,8 @@ SEEDS = range(*map(int, os.environ.get("SHOAL_SEEDS", "0:24").split(":")))
 PRIMARY, REPLICA = 1, 4
 
 
-def formed(seed: int, replicas: int = 1, confirmed_by: int = 0, **settings: int) -> Cluster:
-    chosen = Settings(node_timeout_ms=TIMEOUT_MS, must_acknowledge=confirmed_by).replace(**settings)
+def formed(seed: int, replicas: int = 1, **settings: int) -> Cluster:
+    chosen = Settings(node_timeout_ms=TIMEOUT_MS).replace(**settings)
     cluster = Cluster(seed, 3 * (1 + replicas), chosen)
     cluster.form(replicas)
     cluster.advance(5_000)
@@ -59,10 +58,10 @@ def assert_survives(cluster: Cluster, write: tuple[int, int]) -> None:
 
 
 @pytest.mark.parametrize("seed", slow_after(1, SEEDS))
-@pytest.mark.parametrize(("replicas", "confirmed_by"), [(1, 0), (1, 1), (2, 1), (2, 2)])
-def test_no_write_is_lost_to_a_copy(seed: int, replicas: int, confirmed_by: int) -> None:
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_no_write_is_lost_to_a_copy(seed: int, replicas: int) -> None:
     """The copy starts before or after the death, some nodes hear of it late, and the replica is slow."""
-    cluster, rng = formed(seed, replicas, confirmed_by), Random(seed)
+    cluster, rng = formed(seed, replicas), Random(seed)
     count = len(cluster.nodes)
     is_early = rng.random() < 0.7
     if is_early:
@@ -70,27 +69,13 @@ def test_no_write_is_lost_to_a_copy(seed: int, replicas: int, confirmed_by: int)
         cluster.silence(count + 1, rng.sample(range(2, count + 1), rng.randrange(count)))
         cluster.advance(rng.randrange(2 * TIMEOUT_MS))
     write = replicated(cluster)
-    longest_ms = 4 * TIMEOUT_MS if (replicas, confirmed_by) == (1, 1) else TIMEOUT_MS
-    cluster.pause(REPLICA, rng.randrange(longest_ms))
+    cluster.pause(REPLICA, rng.randrange(TIMEOUT_MS))
     rng.choice([cluster.crash, cluster.power_off])(PRIMARY)
     cluster.advance(rng.choice([0, rng.randrange(300), rng.randrange(TIMEOUT_MS)]))
     cluster.heal()
     if not is_early:
         cluster.copy(PRIMARY)
     assert_survives(cluster, write)
-
-
-@pytest.mark.parametrize("seed", slow_after(1, SEEDS))
-def test_no_confirmed_write_is_lost_to_a_restart_from_old_files(seed: int) -> None:
-    cluster, rng = formed(seed, confirmed_by=1), Random(seed)
-    write = replicated(cluster)
-    cluster.pause(REPLICA, rng.choice([0, rng.randrange(4 * TIMEOUT_MS)]))
-    rng.choice([cluster.crash, cluster.power_off])(PRIMARY)
-    cluster[PRIMARY].offset_on_disk -= 1_000
-    cluster.advance(rng.randrange(100))
-    cluster.start(PRIMARY)
-    assert_survives(cluster, write)
-    assert unsettled(cluster.cores()) is None
 
 
 def crash_with_old_snapshot(cluster: Cluster, number: int, age_ms: int) -> None:
@@ -138,20 +123,9 @@ def test_a_replica_that_returns_after_its_primary_has_served_follows_it() -> Non
     assert life(cluster, REPLICA).host.stream() is StreamState.UP
 
 
-def test_confirmed_writes_do_not_go_stale() -> None:
-    cluster = formed(1, confirmed_by=1)
-    write = replicated(cluster)
-    cluster.pause(REPLICA)
-    cluster.crash(PRIMARY)
-    cluster.copy(PRIMARY)
-    cluster.advance(20 * TIMEOUT_MS)
-    cluster.resume(REPLICA)
-    assert_survives(cluster, write)
-
-
 def test_a_copy_made_before_its_original_was_elected_overwrites_nothing() -> None:
     """It starts as a replica, and its peers remind it of the claim."""
-    cluster = formed(1, confirmed_by=1)
+    cluster = formed(1)
     old_conf = cluster[REPLICA].disk.written
     assert cluster.try_failover(REPLICA)
     cluster.advance(TIMEOUT_MS)
@@ -194,16 +168,7 @@ def test_a_replica_that_reaches_only_the_copy_does_not_replace_the_original() ->
 
 
 def test_a_replica_that_may_not_fail_over_follows_the_moved_primary() -> None:
-    cluster = formed(1, confirmed_by=1, replica_no_failover=True)
-    move_primary(cluster)
-    cluster.advance(3 * TIMEOUT_MS)
-    assert serving(cluster) == [life(cluster, PRIMARY)]
-    assert life(cluster, REPLICA).host.stream() is StreamState.UP
-
-
-def test_a_replica_that_cannot_be_elected_without_its_sibling_follows_the_moved_primary() -> None:
-    cluster = formed(1, replicas=2, confirmed_by=1)
-    cluster.crash(REPLICA + 3)
+    cluster = formed(1, replica_no_failover=True)
     move_primary(cluster)
     cluster.advance(3 * TIMEOUT_MS)
     assert serving(cluster) == [life(cluster, PRIMARY)]
@@ -213,7 +178,7 @@ def test_a_replica_that_cannot_be_elected_without_its_sibling_follows_the_moved_
 @pytest.mark.parametrize("seed", slow_after(1, SEEDS))
 def test_the_original_comes_back_after_its_copy_was_accepted(seed: int) -> None:
     """Some nodes learn the copy's address from gossip, before they accept its link."""
-    cluster, rng = formed(seed, confirmed_by=1), Random(seed)
+    cluster, rng = formed(seed), Random(seed)
     cluster.copy(PRIMARY)
     cluster.advance(rng.randrange(50, TIMEOUT_MS))
     write = replicated(cluster)
@@ -225,41 +190,6 @@ def test_the_original_comes_back_after_its_copy_was_accepted(seed: int) -> None:
     cluster.start(PRIMARY)
     assert_survives(cluster, write)
     assert unsettled(cluster.cores()) is None
-
-
-def test_a_replica_does_not_doubt_the_process_that_its_data_comes_from(cluster: InstantCluster) -> None:
-    """It has restarted, and loads the data of its primary's next process before the bus shows that one."""
-    primary, _, _, replica, _, _ = cluster.cluster(3, 1, SETTINGS.replace(must_acknowledge=1))
-    primary = cluster.restart(primary)
-    primary.host.history_name = replica.host.history_name = 2
-    cluster.run(5 * TIMEOUT_MS)
-    assert primary.core.ok
-    assert replica.me.primary is replica.sees(primary)
-    assert not replica.logged("restarted or copied")
-
-
-@pytest.mark.parametrize(("replicas", "confirmed_by"), [(3, 1), (4, 2)])
-def test_a_candidate_collects_the_positions_of_several_siblings(replicas: int, confirmed_by: int) -> None:
-    cluster = formed(0, replicas, confirmed_by)
-    cluster.crash(PRIMARY)
-    assert cluster.advance_until(lambda: bool(serving(cluster)), 2 * TIMEOUT_MS), "\n".join(cluster.trace)
-
-
-def test_a_replica_knows_the_election_of_a_stream_that_it_had_only_between_heartbeats(
-    cluster: InstantCluster,
-) -> None:
-    old, new, replica = cluster.cluster(1, 2, SETTINGS.replace(must_acknowledge=1))
-    cluster.run(TIMEOUT_MS)
-    old.host.link = StreamState.AWAITED
-    cluster.order(new, new.core.failover, FailoverMode.TAKEOVER)
-    cluster.run(TIMEOUT_MS)
-    assert new.me.is_primary
-    replica.host.history_name = 2
-    replica.core.keep_whole()
-    replica.host.link = StreamState.LOST
-    cluster.restart(new).host.history_name = 3
-    cluster.run(5 * TIMEOUT_MS)
-    assert replica.me.is_primary
 
 
 def test_replicas_that_cannot_compare_their_data_follow_the_restarted_primary(

@@ -128,7 +128,7 @@ def test_a_former_successor_does_not_win_slots_back_with_an_equal_epoch(cluster:
 
 
 def test_random_faults_that_split_a_shard_leave_every_primary_its_own_id() -> None:
-    cluster = play(20_056, 12, 3, chaos_ms=25_000, confirmed_by=2, moves=True)
+    cluster = play(20_080, 6, 1, chaos_ms=25_000, moves=True)
     cluster.advance(WAIT_TIMEOUTS * NODE_TIMEOUT_MS)
     shard_ids = [core.state.me.shard_id for core in cluster.cores() if core.state.me.is_primary]
     assert len(set(shard_ids)) == len(shard_ids) == 4

@@ -157,7 +157,7 @@ async def test_acknowledges_every_second_and_when_asked(
 async def test_a_primary_that_counts_as_failed_hears_of_nothing(
     autojump_clock: trio.testing.MockClock, node: Node, linked: Any
 ) -> None:
-    """Who is elected in its place may lack what we have: see gossip.completeness."""
+    """Who is elected in its place may lack what we have."""
     is_well = False
     applier = node.replication.follower.applier
     applier._cluster = SimpleNamespace(may_confirm=lambda: is_well)

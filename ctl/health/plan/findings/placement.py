@@ -11,18 +11,11 @@ from collections.abc import Iterable, Iterator
 
 from ctl.health.plan.findings.finding import Finding
 from ctl.inspection import Inspection
-from ctl.membership.plan.placement import (
-    LEVELS,
-    Level,
-    Location,
-    best_failovers,
-    confining_domain,
-    cost,
-    critical_domains,
-)
+from ctl.membership.plan.placement import best_failovers, confining_domain, cost
 from ctl.roles.plan.voters import AUTO, are_capable, best_voters, voter_noun
 from ctl.snapshot import Member
 from ctl.text import count, shortened
+from gossip.placement import LEVELS, Level, Location, critical_domains
 
 
 def shared_hosts(inspection: Inspection) -> Iterator[Finding]:

@@ -12,8 +12,9 @@ from ctl.health.plan.findings.streams import stream_error
 from ctl.inspection import Inspection
 from ctl.roles.plan.durable import confirmation
 from ctl.roles.plan.records import lacking_records, support_records
-from ctl.roles.plan.voters import AUTO, WITHOUT_RECORDS, best_voters
+from ctl.roles.plan.voters import AUTO, best_voters
 from ctl.snapshot import Member
+from gossip.placement import VOTERS_MIN
 
 LAG_LIMIT_S = 10
 BACKLOG_SHARE = 0.5
@@ -148,9 +149,8 @@ def _if_refusing(inspection: Inspection, primary: Member) -> str:
 def missing_records(inspection: Inspection) -> Iterator[Finding]:
     snapshot = inspection.snapshot
     lacking = lacking_records(snapshot)
-    if not lacking or (
-        snapshot.mode == "durable" and not (snapshot.named_voters or any(map(confirmation, lacking)))
-    ):
+    may_fail_over = snapshot.named_voters or (len(snapshot.members) >= VOTERS_MIN and snapshot.replicas)
+    if not (lacking and (may_fail_over or any(map(confirmation, lacking)))):
         return
     if not support_records(snapshot.views):
         action = "Run Shoal on every node: ctl cluster upgrade"
@@ -162,7 +162,7 @@ def missing_records(inspection: Inspection) -> Iterator[Finding]:
         "warning",
         "no-record",
         f"{count(len(lacking), 'durable shard', 'has')} no record of the nodes in sync: {names(lacking)}",
-        WITHOUT_RECORDS,
+        "Without a record, a failover can lose acknowledged writes, as in a cache.",
         tuple(each.node_id for each in lacking),
         action,
     )
@@ -182,22 +182,6 @@ def replicas_out_of_sync(inspection: Inspection) -> Iterator[Finding]:
                 (replica.node_id,),
                 "If this lasts, check its disk and network.",
             )
-
-
-def unresolved_elections(inspection: Inspection) -> Iterator[Finding]:
-    """Nodes that confirm no writes, because a failed candidate may have won its election."""
-    snapshot = inspection.snapshot
-    for view in snapshot.views:
-        for node in view.info.get("cluster_awaited_candidates", "").split(","):
-            if (candidate := snapshot.member(node)) and candidate.failed_by:
-                yield Finding(
-                    "error",
-                    "election-unresolved",
-                    f"{view.address} confirms no writes, because {candidate.name} failed during its election",
-                    "It may have won, and would discard later writes when it returns.",
-                    (view.myself.node_id, node),
-                    f"Bring it back; or ctl cluster fix --forget {candidate.name}",
-                )
 
 
 def replica_count(inspection: Inspection) -> Iterator[Finding]:

@@ -7,16 +7,9 @@ from collections.abc import Iterator, Sequence
 from ctl.health.plan.findings.finding import ADD_NODE, FIX, Finding, count, names
 from ctl.inspection import Inspection
 from ctl.roles.plan.failover import majority_remedy
-from ctl.roles.plan.voters import (
-    AUTO,
-    VOTERS_MIN,
-    are_capable,
-    best_voters,
-    is_gone,
-    lost_majority,
-    voter_noun,
-)
+from ctl.roles.plan.voters import AUTO, are_capable, best_voters, is_gone, lost_majority, voter_noun
 from ctl.snapshot import ClusterSnapshot, Member, majority_of
+from gossip.placement import VOTERS_MIN
 
 
 def removal(snapshot: ClusterSnapshot, lost: Sequence[Member]) -> str:

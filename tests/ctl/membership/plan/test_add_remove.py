@@ -13,8 +13,8 @@ from ctl.access.plan.copy_users import UsersToCopy
 from ctl.changes.plan.change import Attach, CopyUsers, Join, Leave, Move, Start, Stop
 from ctl.core.plan.steps import PlanError
 from ctl.membership.plan.add_remove import filled, is_needed_there, place_node, plan_add, plan_remove
-from ctl.membership.plan.placement import Location
 from ctl.snapshot import Address, ClusterSnapshot
+from gossip.placement import Location
 
 
 def neediest(snapshot: ClusterSnapshot, host: str, zone: str) -> Any:

@@ -12,16 +12,14 @@ import pytest
 
 from ctl.membership.plan.placement import (
     Cost,
-    Location,
     Position,
     best_exchange,
     best_failovers,
     best_replica,
-    choose_voters,
     cost,
-    critical_domains,
     lay_out,
 )
+from gossip.placement import Location, choose_voters, critical_domains
 
 Shards = list[list[Location]]
 

@@ -21,7 +21,6 @@ from ctl.health.plan.findings.voters import removal
 from ctl.inspection import Inspection, NodeFacts
 from ctl.membership.plan.add_remove import plan_remove
 from ctl.membership.plan.create import plan_layout, with_voters
-from ctl.membership.plan.placement import Location, critical_domains
 from ctl.repair.plan.fix import FixOptions, plan_fix
 from ctl.restarts.plan.rolling import ServerProgram, before_upgrade, restart_order
 from ctl.roles.plan.failover import plan_failover
@@ -30,13 +29,13 @@ from ctl.roles.plan.voters import (
     before_leaving,
     best_voters,
     plan_override,
-    select,
     voter_risks,
     wanted_voters,
     with_witness,
 )
 from ctl.slots.plan.rebalance import shares_of
 from ctl.snapshot import Address, ClusterSnapshot
+from gossip.placement import Location, critical_domains, select
 
 CAPABLE = {"cluster_voters_version": "0", "cluster_voters": "primaries"}
 PRIMARY_OF = {"x": "a", "y": "a", "z": "b"}

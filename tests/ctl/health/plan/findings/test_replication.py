@@ -61,13 +61,3 @@ def test_a_full_replica_calls_for_space_and_not_for_more_replicas(clusters: Any)
     specs[3].info |= {"aof_enabled": "1", "aof_last_write_status": "err"}
     [found] = replication.unconfirmed_writes(Inspection(clusters.build(*specs)))
     assert found.action.startswith("Free disk space on 10.0.0.4:7003,")
-
-
-def test_an_awaited_candidate_is_reported_once_it_has_failed(clusters: Any) -> None:
-    specs = clusters.three_shards()
-    replica = next(spec.name for spec in specs if spec.primary == specs[0].name)
-    specs[0].info = {"cluster_awaited_candidates": clusters.node_id(replica)}
-    assert not list(replication.unresolved_elections(Inspection(clusters.build(*specs))))
-    failed = clusters.build(*specs, edit={(specs[0].name, replica): {"flags": {"fail"}}})
-    [found] = replication.unresolved_elections(Inspection(failed))
-    assert (found.code, found.nodes[1]) == ("election-unresolved", clusters.node_id(replica))
