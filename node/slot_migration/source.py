@@ -303,14 +303,13 @@ class MigrationSource:
         """Returns when a hand-over may begin. During a failover, our successor would serve the slots too."""
         if not await self._recorded.settle(slots):
             raise MigrationFailed(UNSETTLED)
-        await self._inform_replicas()
         await self._wait_for_transactions(slots)
         while self._cluster.core.pausing_for_failover:
             await trio.sleep(_POLL_S)
             await self._wait_for_transactions(slots)
 
     async def _wait_for_transactions(self, slots: SlotSet) -> None:
-        if not await self._transactions.let_go(slots):
+        if not await self._transactions.let_go(slots, self._inform_replicas):
             raise MigrationFailed(UNDECIDED)
 
     async def _inform_replicas(self) -> None:

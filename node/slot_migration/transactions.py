@@ -1,7 +1,8 @@
 """Slots leave only when no transaction across shards needs them here (`node.proxy.commit`).
 
-No slot leaves while it is reserved. And a shard without slots may vanish, so its last slots also stay until
-its done marks are forgotten: another shard would take its silence for *unknown*, and drop its own part.
+No slot leaves while it is reserved, or while a replica may still take it for reserved: elected, that one
+would run the part again. And a shard without slots may vanish, so its last slots also stay until its done
+marks are forgotten: another shard would take its silence for *unknown*, and drop its own part.
 
 An atomic move waits before its hand-over. In a move key by key the target takes the slot without asking, once
 GETKEYSINSLOT has told the tool that it is empty. So that reply waits.
@@ -51,11 +52,20 @@ class Transactions:
         staying = state.me.slots - self._exported()
         return len(staying) <= len(state.migrating) and all(slot in state.migrating for slot in staying)
 
-    async def let_go(self, slots: SlotSet) -> bool:
-        """Returns at a moment when the slots may leave; False after `repl-timeout`."""
+    async def let_go(self, slots: SlotSet, confirm: Callable[[], Awaitable[None]] | None = None) -> bool:
+        """Returns at a moment when the slots may leave; False after `repl-timeout`.
+
+        `confirm` waits until the replicas have all changes so far.
+        """
+
+        async def settle() -> None:
+            if self.forget_marks is not None and self._are_all_leaving():
+                await self.forget_marks()
+            if confirm is not None:
+                await confirm()
+
         with trio.move_on_after(self._config[REPL_TIMEOUT]):
-            then = self.forget_marks if self._are_all_leaving() else None
-            await self._reservations.wait_until_free(slots, then)
+            await self._reservations.wait_until_free(slots, settle)
             return True
         return False
 

@@ -76,6 +76,9 @@ class Handover:
         ):
             return
         source.closed[self._slot] = False
+        offset = source.host.offset()  # or a successor may inherit a part that has run
+        if not (yield from self._wait(lambda: source.confirmed_offset >= offset)):
+            return
         self._run(self._target, self._import(source.host.data.values.get(self._slot, 0)))
         if (yield from self._wait(lambda: self._is_requested and self._are_connected())):
             source.closed[self._slot] = True

@@ -10,10 +10,12 @@ from gossip.settings import Settings
 from gossip.testing.checkers import InvariantError
 from gossip.testing.durable.__main__ import main
 from gossip.testing.durable.chaos import Theme, play
-from gossip.testing.durable.cluster import DurableCluster
+from gossip.testing.durable.cluster import SLOTS, DurableCluster
+from gossip.testing.durable.handover import Handover
 from gossip.testing.durable.ledger import Ledger
 from gossip.testing.durable.process import DurableLife
-from gossip.testing.durable.transactions import PREPARED_MS, Participant
+from gossip.testing.durable.storage import Part
+from gossip.testing.durable.transactions import PREPARED_MS, Participant, Transaction
 
 HALF = "without its part of a transaction"
 
@@ -88,6 +90,29 @@ def test_a_lost_exec_needs_the_resolver(
     monkeypatch.setattr(Participant, rule, instead)
     with pytest.raises(InvariantError, match=text):
         lose_one_exec()
+
+
+def test_a_part_runs_once_although_its_slot_leaves_and_returns() -> None:
+    cluster = DurableCluster(1, 6, Settings(node_timeout_ms=1_000, is_durable=True))
+    cluster.form(1, voters=(2, 5, 6))
+    cluster.recover()
+    cluster.network.weather.delay_ms, cluster.client_pause_ms = (1, 1), 20
+    slot, owners = SLOTS[0], {cluster.participants[1]: SLOTS[0], cluster.participants[3]: SLOTS[-1]}
+    shards = frozenset(owner.shard for owner in owners)
+    bits = cluster.ledger.begin(owners.values(), is_recorded=True)
+    parts = {owner: Part(1, shards, at, bits[at]) for owner, at in owners.items()}
+    Transaction(cluster.lives[1], parts, PREPARED_MS, cluster.counts)
+    assert cluster.advance_until(lambda: bool(cluster.lives[4].host.data.parts), 20, 1)
+    Handover(cluster, slot, 1, 2, lambda: None)
+    cluster.machine(4).lag_ms = 300
+    assert cluster.advance_until(lambda: cluster.owner(slot) == 2, 1_000, 1)
+    cluster.cut(4, [3])
+    cluster.crash(1)
+    cluster.advance(3_000)
+    Handover(cluster, slot, 2, 4, lambda: None)
+    assert cluster.advance_until(lambda: cluster.owner(slot) == 4, 1_000)
+    cluster.start_transactions()
+    cluster.recover()
 
 
 def test_the_ledger_finds_a_half_that_no_reply_has_shown() -> None:
