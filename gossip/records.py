@@ -202,8 +202,9 @@ class CommitRule(NamedTuple):
 
     An offset is confirmed once all the `awaited` replicas have acknowledged it, and at least `needed` of the
     `in_sync` ones. Reads may also show data up to `floor_offset` (-1: none). Any reply must stem from a
-    command that ran before `lease_until_ms`. With `has_live_replicas`, enough of the shard's nodes answer on
-    the bus, so a lack of replicas should end soon.
+    command that ran before `lease_until_ms`. A reply after `renew_from_ms` calls for `Core.renew_lease`.
+    With `has_live_replicas`, enough of the shard's nodes answer on the bus, so a lack of replicas should end
+    soon.
 
     `in_sync` is None until the record is active. The directives then apply, with no lease, and `awaited`
     adds to them.
@@ -214,6 +215,7 @@ class CommitRule(NamedTuple):
     needed: int = 0
     floor_offset: int = -1
     lease_until_ms: int = 0
+    renew_from_ms: int = 0
     has_live_replicas: bool = False
 
 

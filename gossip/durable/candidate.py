@@ -34,8 +34,9 @@ from gossip.messages import NodeId, NodeStatus, RecordMessage, RecordStep
 from gossip.records import DurableHost, ShardRecord
 from gossip.settings import StreamState
 
-PING_AFTER_MS = 300
-"""The primary is pinged after this much silence, so that it is suspected soon after the node timeout."""
+PING_AFTER_MS_MIN = 300
+PINGS_PER_TIMEOUT = 15
+"""A silent primary is pinged this often, so that it is suspected soon after the node timeout."""
 POLL_MS = 100
 POSITIONS_WAIT_MS = 200
 RANK_DELAY_MS = 200
@@ -120,10 +121,11 @@ class RecordCandidate:
             self._ctx.state.members.get(record.primary),
             self._ctx.state.my_primary,
         )
-        due_ms = ctx.now_ms + PING_AFTER_MS
+        silence_ms = max(ctx.settings.node_timeout_ms // PINGS_PER_TIMEOUT, PING_AFTER_MS_MIN)
+        due_ms = ctx.now_ms + silence_ms
         if primary is not None and not primary.myself:
-            if ctx.now_ms < primary.data_received_ms + PING_AFTER_MS:
-                due_ms = primary.data_received_ms + PING_AFTER_MS
+            if ctx.now_ms < primary.data_received_ms + silence_ms:
+                due_ms = primary.data_received_ms + silence_ms
             elif not primary.ping_sent_ms:
                 self._outgoing.ping(primary.link, brief=True)
             if primary is not mine and primary.is_primary and primary.shard_id == record.shard:

@@ -33,6 +33,8 @@ from gossip.records import DataPosition, DurableHost, ShardRecord
 
 LATE_MS = 500
 LOOK_MS = 100
+REST_MS = 1_000
+"""Between two looks at a shard that has no clients, and whose replicas have everything."""
 EAGER_LOOK_MS = 20
 EAGER_MS = 1_000
 """How long the leader looks more often after a change."""
@@ -105,6 +107,7 @@ class Leader:
         self._proposed: frozenset[NodeId] = frozenset()
         self._is_retiring = False  # final, because a voter that has accepted it may vote by Redis's rule
         self._looked_ms = self._changed_ms = self._due_ms = self._next_pause_ms = ctx.now_ms
+        self._is_quiet = False  # whether the last look found nothing to wait for
         self._was_connected = False  # whether enough replicas have ever had a link
 
     def awaited(self, record: ShardRecord) -> frozenset[NodeId]:
@@ -112,7 +115,7 @@ class Leader:
         joining = {node for node, each in self._replicas.items() if each.join}
         return (record.in_sync | self._proposed | joining) - {self._ctx.me.node_id}
 
-    def proceed(self, record: ShardRecord) -> None:
+    def proceed(self, record: ShardRecord, *, has_clients: bool) -> None:
         ctx = self._ctx
         if ctx.host.history() == self._old_history:  # the adapter has yet to start the new one
             ctx.timers.by(TimedTask.RECORD, ctx.now_ms + 1)
@@ -124,9 +127,11 @@ class Leader:
             self._look(record)
             is_eager = ctx.now_ms < self._changed_ms + EAGER_MS
             self._due_ms = ctx.now_ms + (EAGER_LOOK_MS if is_eager else LOOK_MS)
+            self._is_quiet &= not is_eager
             if not self._proposer.is_busy and (self._proposed or self._wanted(record) != record):
                 self._proposer.propose(partial(self._change, record), self._chosen)
-        ctx.timers.by(TimedTask.RECORD, self._due_ms)
+        may_rest = self._is_quiet and not (has_clients or self._proposer.is_busy or self.moves.moving)
+        ctx.timers.by(TimedTask.RECORD, self._looked_ms + REST_MS if may_rest else self._due_ms)
 
     # watching the replicas
 
@@ -164,8 +169,12 @@ class Leader:
             ctx.log(LogLevel.WARNING, f"Asking the replicas to take over, because {reason}.")
             if reason == BAD_DISK:
                 self._pause_for_successor(record)
-        self._shard.poll(
+        polled = [
             each for each in peers if reason or was_yielding or not self._is_settled(record, each.node_id)
+        ]
+        self._shard.poll(polled)
+        self._is_quiet = not polled and all(
+            node in record.in_sync and each.acknowledged >= offset for node, each in self._replicas.items()
         )
 
     def _end_round(self, progress: _Progress, offset: int) -> None:

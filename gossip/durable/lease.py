@@ -3,6 +3,9 @@
 The leader counts it from when it *sent* the request that a majority of the voters has granted. It asks only
 when a reply needs it, so an idle shard sends nothing. An answer that arrives late still covers the commands
 that ran before the request.
+
+It asks the majority that answered first last time, and all voters only if those are late. It renews early
+enough for both attempts, judged by the last round trip.
 """
 
 from __future__ import annotations
@@ -15,9 +18,8 @@ from gossip.messages import NodeId, RecordMessage, RecordStep
 
 TRUSTED_MS = LEASE_MS * 9 // 10
 """Our clock may run this much slower than a voter's or a successor's."""
-RENEW_BEFORE_MS = TRUSTED_MS // 2
-"""An adapter calls `Core.renew_lease` when it answers a client with less of the lease left."""
-RESEND_MS = 100
+RESEND_MS_MIN = 35
+RESEND_MS_MAX = 100
 
 
 class Lease:
@@ -26,6 +28,7 @@ class Lease:
         self._shard = shard
         self._asked_ms = 0
         self._wanted_until_ms = 0
+        self._resend_ms = RESEND_MS_MAX
         self.end()
 
     def end(self) -> None:
@@ -34,26 +37,40 @@ class Lease:
 
     def voters_changed(self) -> None:
         self._granted_ms: dict[NodeId, int] = {}
+        self._quickest: list[NodeId] = []
         self._first_ms = 0  # answers to earlier requests are for another epoch or other voters
 
+    @property
+    def renew_before_ms(self) -> int:
+        return min(2 * self._resend_ms, TRUSTED_MS // 2)
+
+    @property
+    def is_in_use(self) -> bool:
+        """If not, `want` precedes the next reply."""
+        return self._ctx.now_ms < max(self.until_ms, self._wanted_until_ms)
+
     def want(self) -> None:
-        self._wanted_until_ms = self._ctx.now_ms + RENEW_BEFORE_MS
+        self._wanted_until_ms = self._ctx.now_ms + self.renew_before_ms
 
     def proceed(self) -> None:
         ctx, record = self._ctx, self._ctx.record
         if self.until_ms >= self._wanted_until_ms or record is None or record.history != ctx.host.history():
             return
-        if not self._first_ms or ctx.now_ms >= self._asked_ms + RESEND_MS:
+        if not self._first_ms or ctx.now_ms >= self._asked_ms + self._resend_ms:
             self._asked_ms, self._first_ms = ctx.now_ms, self._first_ms or ctx.now_ms
-            self._shard.ask_voters(RecordStep.LEASE, ctx.now_ms, record)
-        ctx.timers.by(TimedTask.RECORD, self._asked_ms + RESEND_MS)
+            spared = ctx.state.voter_set.named.difference(self._quickest) if self._quickest else ()
+            self._quickest = []
+            self._shard.ask_voters(RecordStep.LEASE, ctx.now_ms, record, but=spared)
+            if not spared:  # a slow network gets fewer requests
+                self._resend_ms = min(2 * self._resend_ms, RESEND_MS_MAX)
+        ctx.timers.by(TimedTask.RECORD, self._asked_ms + self._resend_ms)
 
     def answered(self, voter: Member, reply: RecordMessage) -> None:
         if not (reply.agrees and 0 < self._first_ms <= reply.number):
             return
         self._granted_ms[voter.node_id] = reply.number
         for asked_ms in self._granted_ms.values():
-            if asked_ms + TRUSTED_MS > self.until_ms and self._ctx.state.is_majority(
-                [node for node, at_ms in self._granted_ms.items() if at_ms >= asked_ms]
-            ):
-                self.until_ms = asked_ms + TRUSTED_MS
+            granting = [node for node, at_ms in self._granted_ms.items() if at_ms >= asked_ms]
+            if asked_ms + TRUSTED_MS > self.until_ms and self._ctx.state.is_majority(granting):
+                self.until_ms, self._quickest = asked_ms + TRUSTED_MS, granting
+                self._resend_ms = min(max(2 * (self._ctx.now_ms - asked_ms), RESEND_MS_MIN), RESEND_MS_MAX)

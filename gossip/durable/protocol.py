@@ -210,7 +210,7 @@ class DurableProtocol:
         elif self._leader is None:
             self.candidate.proceed(record)
         else:
-            self._leader.proceed(record)
+            self._leader.proceed(record, has_clients=self.lease.is_in_use)
             self.lease.proceed()
             self._hand_back.proceed(record)
         self._proposer.proceed()
@@ -237,6 +237,7 @@ class DurableProtocol:
             needed=needed,
             floor_offset=record.floor.offset if record.floor.epoch == record.epoch else -1,
             lease_until_ms=self.lease.until_ms,
+            renew_from_ms=self.lease.until_ms - self.lease.renew_before_ms,
             has_live_replicas=sum(map(answers, self.shard.peers())) >= needed,
         )
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from gossip.core import Core
-from gossip.durable.lease import RENEW_BEFORE_MS
 from gossip.records import CommitRule
 from node.client.guard import lease_clock_ms
 from node.cluster.host import history_of
@@ -103,8 +102,10 @@ class Durability:
         before, self._rule = self._rule, rule
         guard = self._confirmation.guard
         guard.lease_until_ms = self._on_lease_clock(rule.lease_until_ms)
-        guard.renew_from_ms = guard.lease_until_ms - RENEW_BEFORE_MS + 2 * ROUNDING_MS
-        if rule._replace(lease_until_ms=before.lease_until_ms) == before:
+        guard.renew_from_ms = (
+            guard.lease_until_ms - (rule.lease_until_ms - rule.renew_from_ms) + 2 * ROUNDING_MS
+        )
+        if rule._replace(lease_until_ms=before.lease_until_ms, renew_from_ms=before.renew_from_ms) == before:
             self._confirmation.release_due()
         else:
             self._confirmation.set_rule(rule)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gossip.durable.lease import RENEW_BEFORE_MS
 from gossip.effects import (
     AdoptMinimum,
     BecomePrimary,
@@ -196,7 +195,7 @@ class DurableLife(Life):
         if written is not None and self.accepts_write(written) and not self.is_reserved(written):
             self._run(written, is_write=True)
         self._release()
-        if rule.in_sync is not None and rule.lease_until_ms < self.now_ms + RENEW_BEFORE_MS:
+        if rule.in_sync is not None and rule.renew_from_ms < self.now_ms:
             core.renew_lease(self.now_ms)
             self.carry_out()
 
