@@ -188,6 +188,10 @@ class BullMq(Application):
     def is_done(self, number: int) -> bool:
         return self._ask("result", number) == str(2 * number)
 
+    def is_set_aside(self, number: int) -> bool:
+        """The job has run, and the worker could not record its result."""
+        return self._ask("failure", number).startswith("UNCONFIRMED")
+
 
 class Load:
     def __init__(self, application: Application) -> None:

@@ -1,5 +1,5 @@
 // node queue.mjs work URL: a BullMQ worker. node queue.mjs add URL NUMBER...: prints the results of these jobs.
-// node queue.mjs serve URL: answers each line "add NUMBER" or "result NUMBER" with a line.
+// node queue.mjs serve URL: answers each line "add NUMBER", "result NUMBER" or "failure NUMBER" with a line.
 import { createInterface } from "node:readline";
 import { Queue, QueueEvents, Worker } from "bullmq";
 
@@ -13,6 +13,7 @@ if (verb === "work") {
   const requests = {
     add: async (number) => (await queue.add("double", Number(number), { jobId: `n${number}` })).id,
     result: async (number) => (await queue.getJob(`n${number}`))?.returnvalue,
+    failure: async (number) => (await queue.getJob(`n${number}`))?.failedReason,
   };
   for await (const line of createInterface({ input: process.stdin })) {
     const [request, number] = line.split(" ");
