@@ -106,7 +106,9 @@ class ScriptExchange:
                     self._remember(argv[1])
             case b"EVALSHA" | b"EVALSHA_RO":
                 return self._require(client, argv[1:2])
-            case b"SCRIPT|EXISTS" | b"SCRIPT|SHOW" if client.origin_id:
+            case b"SCRIPT|EXISTS":
+                return self._require(client, argv[2:])
+            case b"SCRIPT|SHOW" if client.origin_id:
                 return self._require(client, argv[2:])
             case b"SCRIPT|FLUSH" if client.origin_id:  # the pushes under way arrive before the answers
                 self._ignores_offers_s = 2

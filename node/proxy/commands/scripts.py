@@ -26,15 +26,30 @@ async def _tell_slotless(cluster: ClusterClient, argv: list[bytes], *, with_repl
     return await cluster.sender.try_all(cluster.pool, others, command(argv), SLOTLESS_TIMEOUT_S)
 
 
-@gathers(b"SCRIPT|LOAD", b"SCRIPT|FLUSH", b"FUNCTION|FLUSH")
+@gathers(b"SCRIPT|LOAD")
+async def _load_script(cluster: ClusterClient, argv: list[bytes]) -> bytes:
+    """A script more changes no transaction's outcome, so this needs no fences."""
+    replies = await cluster.ask_shards(argv)
+    await _tell_slotless(cluster, argv, with_replicas=True)
+    return replies[0]
+
+
+@gathers(b"SCRIPT|FLUSH", b"FUNCTION|FLUSH")
 async def _everywhere(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     replies = await change_every_shard(cluster, argv)
     await _tell_slotless(cluster, argv, with_replicas=not cluster.is_write)
     return replies[0]
 
 
-@gathers(b"SCRIPT|EXISTS")
-async def _exists(cluster: ClusterClient, argv: list[bytes]) -> bytes:
+@serves(b"SCRIPT|EXISTS")
+def _exists(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
+    """A Shoal node fetches a script that any other has. So among them, this node answers for all."""
+    if all(each.run != 0 for each in session.server.state.slot_owners()):
+        return None, True
+    return partial(session.gather, _exists_on_every_shard, cmd, argv), False
+
+
+async def _exists_on_every_shard(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     return least_of(await cluster.ask_shards(argv))
 
 
