@@ -16,8 +16,9 @@ from node.base.errors import CommandError
 from node.client.lines import LINK_NAME
 from node.proxy.commands.survey import BRIEF_TIMEOUT_S, Survey, call, replies_of, surveys
 from node.proxy.forwarding.frames import text
-from node.proxy.peers.pool import PoolLink
-from node.resp.encode import OK, ONE, ZERO, integer
+from node.proxy.peers.exchanges import Exchange
+from node.proxy.peers.pool import NoLinkError, PoolLink
+from node.resp.encode import OK, ONE, ZERO, command, integer
 
 _INTERNAL = re.compile(rb" name=%b | flags=\w*[MS]" % LINK_NAME)
 _BLOCKED_ELSEWHERE = integer(-1)
@@ -34,8 +35,8 @@ def _id_of(line: bytes) -> bytes:
 
 @surveys(b"CLIENT|LIST")
 async def _list(survey: Survey, argv: list[bytes]) -> bytes:
-    async def ask(_member: Member, link: PoolLink) -> bytes:
-        reply = await call(link, argv)
+    def ask(_member: Member, link: PoolLink) -> Exchange[bytes]:
+        reply = yield from call(argv)
         is_final = link.is_native or reply.startswith(b"-")
         return reply if is_final else survey.encoder.verbatim(b"".join(_applications(reply)))
 
@@ -63,23 +64,26 @@ async def _kill(survey: Survey, argv: list[bytes]) -> bytes:
     return integer(count) if has_filters else OK
 
 
-async def _kill_at(name: bytes, filters: list[bytes], _member: Member, link: PoolLink) -> bytes:
+def _kill_at(name: bytes, filters: list[bytes], _member: Member, link: PoolLink) -> Exchange[bytes]:
     if link.is_native:
-        return await call(link, [name, b"KILL", *filters])
-    if (listed := await call(link, [name, b"LIST", *filters])).startswith(b"-"):
+        return (yield from call([name, b"KILL", *filters]))
+    if (listed := (yield from call([name, b"LIST", *filters]))).startswith(b"-"):
         return listed
     ids = list(map(_id_of, _applications(listed)))
     if ids and b"ID" in map(bytes.upper, filters):
         return b"-ERR That client's node has no IDs that are unique in the cluster. Use CLIENT KILL ADDR.\r\n"
-    return integer([await call(link, [name, b"KILL", b"ID", each]) for each in ids].count(ONE))
+    replies = (yield [command([name, b"KILL", b"ID", each]) for each in ids]) if ids else []
+    if replies is None:
+        raise NoLinkError
+    return integer(replies.count(ONE))
 
 
 @surveys(b"CLIENT|UNBLOCK")
 async def _unblock(survey: Survey, argv: list[bytes]) -> bytes:
     """Asks again while the client's request is on its way to the node where it will wait."""
 
-    async def ask(_member: Member, link: PoolLink) -> bytes:
-        return await call(link, argv) if link.is_native else ZERO
+    def ask(_member: Member, link: PoolLink) -> Exchange[bytes]:
+        return (yield from call(argv)) if link.is_native else ZERO
 
     end_s = trio.current_time() + BRIEF_TIMEOUT_S
     while True:

@@ -24,6 +24,7 @@ from node.proxy.commands.info_fields import NEVER_RESET, OFFSET, Report, Section
 from node.proxy.commands.survey import NodeReply, Survey, call, work_of
 from node.proxy.forwarding.frames import text
 from node.proxy.forwarding.reply_order import Place
+from node.proxy.peers.exchanges import Exchange
 from node.proxy.peers.pool import PoolLink
 from node.proxy.sessions.base import ServerDeps
 from node.proxy.sessions.handlers import serves
@@ -134,9 +135,9 @@ class InfoCollector:
             names = [name for name in names if name not in ("server", "commandstats")] + shares
         return [name.encode() for name in names]
 
-    async def _ask(self, member: Member, link: PoolLink) -> bytes:
+    def _ask(self, member: Member, link: PoolLink) -> Exchange[bytes]:
         name = link.pool.requests.name(b"INFO")
-        return await call(link, [name, *self._sections(member, is_native=link.is_native)])
+        return call([name, *self._sections(member, is_native=link.is_native)])
 
     def _counters(self) -> dict[str, Counts]:
         sources: dict[str, Counts] = defaultdict(dict)

@@ -15,7 +15,9 @@ import trio
 from gossip.member import Member
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.proxy.peers.exchanges import Exchange, exchange_with, reply_to
 from node.proxy.peers.pool import NoLinkError, PoolLink
+from node.proxy.peers.topology import Address
 from node.proxy.sessions.base import ServerDeps
 from node.proxy.sessions.gathering import ClusterClient, PartFailedError, checked
 from node.proxy.sessions.handlers import serves
@@ -34,19 +36,17 @@ class NodeReply(NamedTuple):
     reply: bytes
 
 
-Ask = Callable[[Member, PoolLink], Awaitable[bytes]]
+Ask = Callable[[Member, PoolLink], Exchange[bytes]]
 
 
-async def call(link: PoolLink, argv: list[bytes]) -> bytes:
+def call(argv: list[bytes]) -> Exchange[bytes]:
     """Returns the reply to one request. Raises NoLinkError."""
-    replies = await link.call(command(argv), 1)
-    if replies is None:
-        raise NoLinkError
-    return replies[0]
+    return reply_to(command(argv))
 
 
 def sending(argv: list[bytes]) -> Ask:
-    return lambda _member, link: call(link, argv)
+    request = command(argv)
+    return lambda _member, _link: reply_to(request)
 
 
 class Survey:
@@ -63,32 +63,38 @@ class Survey:
 
     async def ask(self, members: Iterable[Member], ask: Ask, *, is_brief: bool = False) -> list[NodeReply]:
         """Asks them side by side, and returns the answers in the order of their node IDs."""
-        answers: list[NodeReply] = []
-        async with trio.open_nursery() as nursery:
-            for member in members:
-                nursery.start_soon(self._ask_one, member, ask, is_brief, answers)
-        return sorted(answers, key=lambda each: each.member.node_id)
+        address_of, silent_until_s = self.cluster.topology.address_of_node, self.deps.silent_until_s
+        nodes = {node: each for each in members if (node := address_of(each.node_id)) is not None}
+        now_s = trio.current_time()
+        doubted = {node for node, each in nodes.items() if now_s < silent_until_s.get(each.node_id, 0)}
 
-    async def _ask_one(self, member: Member, ask: Ask, is_brief: bool, answers: list[NodeReply]) -> None:
-        if (node := self.cluster.topology.address_of_node(member.node_id)) is None:
-            return
-        silent_until_s = self.deps.silent_until_s
-        was_silent = trio.current_time() < silent_until_s.get(member.node_id, 0)
-        brief_s = SILENT_TIMEOUT_S if was_silent else BRIEF_TIMEOUT_S
-        with trio.move_on_after(brief_s if is_brief else TIMEOUT_S):
-            try:
-                link = await self.cluster.pool.link_to(node, self.client)
-                answers.append(NodeReply(member, link.is_native, await ask(member, link)))
-            except NoLinkError as failed:
-                if failed.reply is not None:
-                    answers.append(NodeReply(member, False, failed.reply))
-                elif member.myself or member.run is not None:  # the bus still reaches it
-                    self.silent.append(member)
+        def begin(link: PoolLink) -> Exchange[NodeReply]:
+            member = nodes[link.node]
+            return NodeReply(member, link.is_native, (yield from ask(member, link)))
+
+        timeouts_s = {
+            node: TIMEOUT_S if not is_brief else SILENT_TIMEOUT_S if node in doubted else BRIEF_TIMEOUT_S
+            for node in nodes
+        }
+        results: dict[Address, NodeReply | NoLinkError] = {}
+        for timeout_s in set(timeouts_s.values()):
+            asked = [node for node in nodes if timeouts_s[node] == timeout_s]
+            results |= await exchange_with(asked, self.cluster.pool, self.client, begin, timeout_s)
+        answers: list[NodeReply] = []
+        for node, member in nodes.items():
+            if (result := results.get(node)) is None:
+                self.silent.append(member)
+                if node not in doubted:
+                    silent_until_s[member.node_id] = trio.current_time() + SILENT_S
+                continue
             silent_until_s.pop(member.node_id, None)
-            return
-        self.silent.append(member)
-        if not was_silent:
-            silent_until_s[member.node_id] = trio.current_time() + SILENT_S
+            if isinstance(result, NodeReply):
+                answers.append(result)
+            elif result.reply is not None:
+                answers.append(NodeReply(member, False, result.reply))
+            elif member.myself or member.run is not None:  # the bus still reaches it
+                self.silent.append(member)
+        return sorted(answers, key=lambda each: each.member.node_id)
 
     def require_all(self) -> None:
         """Raises PartFailedError if a node has not answered."""

@@ -19,7 +19,7 @@ Redis and Valkey lack _COVERAGE. Their slots are taken from this node's view of 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial, reduce
 from operator import or_
 from typing import NamedTuple
@@ -29,11 +29,12 @@ import trio
 from gossip.slots import SlotSet
 from node.observe.python_heap import exempted
 from node.proxy.forwarding.frames import elements, text
+from node.proxy.peers.exchanges import Exchange
 from node.proxy.peers.pool import NoLinkError, PoolLink
 from node.proxy.peers.refusals import refusal_in
 from node.proxy.peers.retries import UNKNOWN
 from node.proxy.peers.topology import Address
-from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked
+from node.proxy.sessions.gathering import ClusterClient, PartFailedError, check_room, checked, first_error
 from node.resp.encode import OK, ONE, array, command
 
 _NOT_SERVED = b"-CLUSTERDOWN The request needs every shard, and not all of them answered in time\r\n"
@@ -112,7 +113,7 @@ class Sweep:
             self._find_moves(await self._ask_all(self._survey))
         moves: dict[Address, set[bytes]] = {}
         for node in self._nodes if self._expects_moves or self._cluster.has_transactions else ():
-            await self._fence(node)
+            await self._exchange([node], self._fence)
         if self._expects_moves:
             moves = self._find_moves(await self._ask_all(self._survey))
         answers = await self._ask_all(partial(self._run_at, moves, is_change=is_change))
@@ -157,61 +158,51 @@ class Sweep:
         self._nodes = [node for node in self._nodes if answers[node].slots or node not in former]
         return moves
 
-    async def _ask_all(self, ask: Callable[[PoolLink], Awaitable[Answer]]) -> dict[Address, Answer]:
+    async def _ask_all(self, ask: Callable[[PoolLink], Exchange[Answer]]) -> dict[Address, Answer]:
         """Raises _RetryError unless all nodes answer, and cover every slot exactly once."""
         assigned = self._cluster.topology.assigned_slots()
-        answers: dict[Address, Answer] = {}
-        failures: list[bytes | None] = []
-
-        async def ask_one(node: Address) -> None:
-            try:
-                answers[node] = await ask(await self._link_to(node))
-            except (NoLinkError, PartFailedError) as error:
-                failures.append(error.reply)
-
-        async with trio.open_nursery() as nursery:
-            for node in self._nodes:
-                nursery.start_soon(ask_one, node)
-        _raise_for(failures)
+        answers = await self._exchange(self._nodes, ask)
         slots = [answer.slots for answer in answers.values()]
         covered = reduce(or_, slots)
         if assigned - covered or len(covered) != sum(map(len, slots)):
             raise _RetryError
         return answers
 
-    async def _link_to(self, node: Address) -> PoolLink:
-        link = await self._cluster.sender.reach(self._cluster.pool, node, self._retry_budget)
-        if link is None or isinstance(link, bytes):
-            raise NoLinkError(link)
-        return link
+    async def _exchange[T](
+        self, nodes: list[Address], begin: Callable[[PoolLink], Exchange[T]]
+    ) -> dict[Address, T]:
+        results = await self._cluster.sender.exchange(self._cluster.pool, nodes, begin)
+        failures = [each.reply for each in results.values() if isinstance(each, NoLinkError)]
+        checked([reply for reply in failures if reply is not None and refusal_in(reply, 0) is None])
+        if failures:
+            raise _RetryError
+        return {node: each for node, each in results.items() if not isinstance(each, NoLinkError)}
 
-    async def _fence(self, node: Address) -> None:
-        try:
-            link = await self._link_to(node)
-            if link.is_native:
-                self._fenced[link], steps = b"", [b"FENCE"]
-                if self._uses_keys:
-                    steps.append(b"DRAIN" if self._expects_moves else b"ARRIVALS")
-                replies = await self._call(link, [self._encode_step(step) for step in steps])
-                if b"ARRIVALS" in steps:
-                    self._fenced[link] = replies[-1]
-        except (NoLinkError, PartFailedError) as error:
-            _raise_for([error.reply])
+    def _fence(self, link: PoolLink) -> Exchange[None]:
+        if link.is_native:
+            self._fenced[link], steps = b"", [b"FENCE"]
+            if self._uses_keys:
+                steps.append(b"DRAIN" if self._expects_moves else b"ARRIVALS")
+            replies = yield from self._call([self._encode_step(step) for step in steps])
+            if b"ARRIVALS" in steps:
+                self._fenced[link] = replies[-1]
 
     def _encode_step(self, step: bytes) -> bytes:
         return self._requests.encode(b"_RESERVE", step, b"%d" % self._requests.usual_patience_ms())
 
-    async def _survey(self, link: PoolLink) -> Answer:
+    def _survey(self, link: PoolLink) -> Exchange[Answer]:
         """Asks for the node's slots, and seals its fence if it has one."""
         if not link.is_native:
             return Answer(OK, self._slots_of(link.node), {}, None, array([]))
         seal = [self._encode_step(b"SEAL")] if self._is_fenced(link) and self._uses_keys else []
-        coverage, *held = await self._call(link, [self._requests.encode(b"_COVERAGE"), *seal])
+        coverage, *held = yield from self._call([self._requests.encode(b"_COVERAGE"), *seal])
         if held not in ([], [ONE]):
             raise NoLinkError  # the fence has expired
         return _parse_answer(OK, coverage, coverage)
 
-    async def _run_at(self, moves: dict[Address, set[bytes]], link: PoolLink, *, is_change: bool) -> Answer:
+    def _run_at(
+        self, moves: dict[Address, set[bytes]], link: PoolLink, *, is_change: bool
+    ) -> Exchange[Answer]:
         requests, assumed = [self._request], self._slots_of(link.node)
         if link.is_native:
             options = [b"DIGESTS", *moves.get(link.node, ())] if self._with_digests else []
@@ -222,7 +213,7 @@ class Sweep:
             requests.append(self._encode_step(b"ARRIVALS"))
         if is_fenced:
             requests.append(self._requests.unfence)
-        replies = await self._call(link, requests, is_write=self._cluster.is_write)
+        replies = yield from self._call(requests, is_write=self._cluster.is_write)
         reply = replies[1 if link.is_native else 0]
         if is_change:
             self.changes.append(reply)
@@ -244,23 +235,17 @@ class Sweep:
             raise NoLinkError
         return link in self._fenced
 
-    async def _call(self, link: PoolLink, requests: list[bytes], *, is_write: bool = False) -> list[bytes]:
-        replies = await link.call(b"".join(requests), len(requests))
-        if replies is None:
+    def _call(self, requests: list[bytes], *, is_write: bool = False) -> Exchange[list[bytes]]:
+        """Raises NoLinkError, with the node's error if it has given one."""
+        if (replies := (yield requests)) is None:
             raise NoLinkError(UNKNOWN if is_write else None)
-        checked([reply for reply in replies if reply != self._harmless])
+        if (error := first_error([reply for reply in replies if reply != self._harmless])) is not None:
+            raise NoLinkError(error)
         return replies
 
     def _slots_of(self, node: Address) -> SlotSet:
         member = self._cluster.topology.member_at(node)
         return SlotSet() if member is None else member.slots
-
-
-def _raise_for(failures: list[bytes | None]) -> None:
-    """A failure is a node's error, or None if it has not answered."""
-    checked([reply for reply in failures if reply is not None and refusal_in(reply, 0) is None])
-    if failures:
-        raise _RetryError
 
 
 def _parse_answer(reply: bytes, coverage_before: bytes, coverage_after: bytes) -> Answer:

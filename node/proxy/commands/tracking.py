@@ -8,6 +8,7 @@ from gossip.member import Member
 from node.base.errors import CommandError
 from node.dispatch.tracking import NO_TARGET, parse_options
 from node.proxy.commands.survey import Survey, call, name_of, replies_of, work_of
+from node.proxy.peers.exchanges import Exchange
 from node.proxy.peers.pool import PoolLink
 from node.proxy.sessions.handlers import serves
 from node.proxy.sessions.redirection import Redirection
@@ -47,8 +48,8 @@ async def _find(survey: Survey, target_id: int) -> PoolLink:
     """Returns a link to the target's node. Raises CommandError and PartFailedError."""
     found: list[PoolLink] = []
 
-    async def ask(_member: Member, link: PoolLink) -> bytes:
-        reply = await call(link, [link.pool.requests.name(b"_INVALIDATE"), b"TARGET", b"%d" % target_id])
+    def ask(_member: Member, link: PoolLink) -> Exchange[bytes]:
+        reply = yield from call([link.pool.requests.name(b"_INVALIDATE"), b"TARGET", b"%d" % target_id])
         if reply == ONE:
             found.append(link)
         return reply

@@ -65,17 +65,22 @@ class PoolLink(Link):
     pool: LinkPool
     _awaited: trio.Event | None = None
 
+    def request(self, requests: bytes, reply_count: int, take: Callable[[list[bytes] | None], None]) -> None:
+        """Like `ask`, also on a link that is closing."""
+        if self.closing:
+            take(None if self.refusal is None else [self.refusal] * reply_count)
+        else:
+            self.ask(requests, reply_count, take)
+
     async def call(self, requests: bytes, reply_count: int) -> list[bytes] | None:
         """Sends requests and returns their replies; None if the link is lost before the last one."""
-        if self.closing:
-            return None if self.refusal is None else [self.refusal] * reply_count
         answered, outcome = trio.Event(), []
 
         def take(replies: list[bytes] | None) -> None:
             outcome.append(replies)
             answered.set()
 
-        self.ask(requests, reply_count, take)
+        self.request(requests, reply_count, take)
         self._awaited = answered
         try:
             await answered.wait()
@@ -303,6 +308,9 @@ class LinkPool(ReadyLinks):
     @cached_property
     def _attempts(self) -> ConnectAttempts:
         return ConnectAttempts()
+
+    def link_if_ready(self, node: Address, client: Client) -> PoolLink | None:
+        return self._ready_to(node, client)
 
     async def link_to(self, node: Address, client: Client) -> PoolLink:
         """Returns the link to a node, and opens it if necessary.

@@ -7,7 +7,7 @@ otherwise waits for the cluster to change, for at most `cluster-proxy-timeout`.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -17,6 +17,7 @@ from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.python_heap import exempted
+from node.proxy.peers.exchanges import Exchange, exchange_with, reply_to
 from node.proxy.peers.pool import LinkPool, NoLinkError, PoolLink
 from node.proxy.peers.refusals import Refusal, outcome, refusal_among
 from node.proxy.peers.topology import Address, Topology
@@ -161,6 +162,8 @@ class RetryingSender:
 
     async def deliver_all(self, pool: LinkPool, slot_requests: Sequence[SlotRequest]) -> list[bytes]:
         """Delivers them side by side; returns their replies."""
+        if len(slot_requests) == 1:
+            return [(await self.deliver(pool, slot_requests[0])).reply]
         replies = [b""] * len(slot_requests)
 
         async def deliver_one(at: int) -> None:
@@ -175,19 +178,21 @@ class RetryingSender:
         self, pool: LinkPool, nodes: Sequence[Address], request: bytes, timeout_s: float = math.inf
     ) -> list[bytes]:
         """The replies of those nodes that answer at the first attempt."""
-        replies: list[bytes] = []
+        results = await exchange_with(nodes, pool, self._client, lambda _link: reply_to(request), timeout_s)
+        replies = (each.reply if isinstance(each, NoLinkError) else each for each in results.values())
+        return [reply for reply in replies if reply is not None]
 
-        async def try_one(node: Address) -> None:
-            try:
-                replies.extend(await (await pool.link_to(node, self._client)).call(request, 1) or ())
-            except NoLinkError as error:
-                replies.extend([] if error.reply is None else [error.reply])
-
-        async with trio.open_nursery() as nursery:
-            nursery.cancel_scope.deadline = trio.current_time() + timeout_s
-            for node in nodes:
-                nursery.start_soon(try_one, node)
-        return replies
+    async def exchange[T](
+        self, pool: LinkPool, nodes: Sequence[Address], begin: Callable[[PoolLink], Exchange[T]]
+    ) -> dict[Address, T | NoLinkError]:
+        """Like `exchange_with`, for a request that is repeated if a node cannot be reached."""
+        if self.is_stopped:
+            return dict.fromkeys(nodes, NoLinkError())
+        results = await exchange_with(nodes, pool, self._client, begin)
+        for each in results.values():
+            if isinstance(each, NoLinkError) and each.reply is not None:
+                self._refused_login(each.reply)
+        return results
 
 
 def not_served(slot: int, refusal: Refusal | None) -> bytes:

@@ -67,11 +67,15 @@ class PartFailedError(Exception):
         self.reply = reply
 
 
-def checked(replies: list[bytes]) -> list[bytes]:
+def first_error(replies: list[bytes]) -> bytes | None:
     """An error that leaves the outcome open is the one to report."""
     errors = [reply for reply in replies if reply.startswith(b"-")]
-    if errors:
-        raise PartFailedError(max(errors, key=lambda error: error.startswith(b"-UNCONFIRMED")))
+    return max(errors, key=lambda error: error.startswith(b"-UNCONFIRMED"), default=None)
+
+
+def checked(replies: list[bytes]) -> list[bytes]:
+    if (error := first_error(replies)) is not None:
+        raise PartFailedError(error)
     return replies
 
 
