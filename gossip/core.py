@@ -232,6 +232,11 @@ class Core:
             self._parts.voter_change.check_may_leave(node_id, "forget")
             self._parts.admin.forget(node_id)
 
+    def release_voter(self, node_id: NodeId, now_ms: int) -> bool:
+        """Precedes `forget`. True while the node is a voter that is being replaced."""
+        with self._input(now_ms):
+            return self._parts.voter_choice.release(node_id)
+
     def set_voters(self, version: int, nodes: Sequence[NodeId], now_ms: int) -> None:
         """CLUSTER VOTERS SET: start a change from this version. Without nodes, the primaries vote."""
         with self._input(now_ms):

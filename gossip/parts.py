@@ -41,8 +41,8 @@ from gossip.ownership.split_shard import SplitShard
 from gossip.reception import Receiver
 from gossip.records import DurableHost
 from gossip.settings import Settings, Sockets
-from gossip.voting.first_voters import FirstVoters
 from gossip.voting.voter_change import VoterChange
+from gossip.voting.voter_choice import VoterChoice
 from gossip.voting.voter_sync import VoterSync
 
 ALIVE_FRACTION = 3
@@ -130,7 +130,7 @@ class Parts:
             voter=self._voter,
             copies=self.copies,
         )
-        self._first_voters = FirstVoters(ctx, self.voter_change)
+        self.voter_choice = VoterChoice(ctx, self.voter_change)
         self.admin = Admin(
             ctx,
             outgoing=self.outgoing,
@@ -199,7 +199,7 @@ class Parts:
             TimedTask.ELECTION: self.candidate.proceed,
             TimedTask.VOTE: self._voter.proceed,
             TimedTask.VOTERS: self.voter_change.proceed,
-            TimedTask.FIRST_VOTERS: self._first_voters.look,
+            TimedTask.FIRST_VOTERS: self.voter_choice.look,
             TimedTask.MANUAL_FAILOVER: self._manual.proceed,
             TimedTask.REPLICA_MIGRATION: self._migration.check,
             TimedTask.DISPUTE: self.copies.proceed,
@@ -339,7 +339,7 @@ class Parts:
         """
         self._heartbeats.proceed()
         self.lag.look()
-        self._first_voters.look()
+        self.voter_choice.look()
         self.silence.resume()
         if self._ctx.is_large:
             self._stay_awake()

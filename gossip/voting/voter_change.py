@@ -122,14 +122,18 @@ class VoterChange:
             return
         if not present.current:
             self._check_members()
-        for which, voters in (("current", present.current), ("new", ids)):
-            if not self._is_reachable(voters):
-                raise ClusterError(f"A majority of the {which} voters must be reachable")
+        self.require_majorities(ids)
         origin = present.origin if present.current else random_node_id(ctx.rng)
         self._wanted = present._replace(origin=origin, next=ids)
         self._expires_ms = ctx.now_ms + max(2 * ctx.settings.node_timeout_ms, EXPIRY_MS_MIN)
         ctx.log(LogLevel.NOTICE, f"Proposing {format_voters(ids)} as the voters ({cause}).")
         self.proceed()
+
+    def require_majorities(self, new: frozenset[NodeId] | None) -> None:
+        """Raises ClusterError if a change to these voters could not finish now."""
+        for which, voters in (("current", self._ctx.state.voter_set.current), ("new", new)):
+            if voters is not None and not self._is_reachable(voters):
+                raise ClusterError(f"A majority of the {which} voters must be reachable")
 
     def force(self, nodes: Sequence[NodeId]) -> None:
         """CLUSTER VOTERS FORCE. Raises ClusterError."""

@@ -72,6 +72,23 @@ class Clients(ClientTable):
         client.answer_paced(chunks)
         client.resume()
 
+    def retry_after(
+        self, delay_ms: int, client: Client, argv: list[bytes], must_wait: Callable[[], bool] = bool
+    ) -> Block:
+        """The block for a request that runs again after the delay, which repeats while it `must_wait`."""
+        block = Block(POSTPONED, None, lambda: b"", lambda: None, retry=True, may_time_out=False)
+
+        def poll() -> None:
+            if client.blocked is not block or client.closing:
+                return
+            if must_wait():
+                self._timers.after(delay_ms, poll)
+            else:
+                self.retry_as(client, argv)
+
+        self._timers.after(delay_ms, poll)
+        return block
+
     # Pausing
 
     def pause(self, reason: str, until_ms: int, all_commands: bool, *, reads: bool = False) -> None:

@@ -11,7 +11,9 @@ from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.base.faults import FOR_MS_MAX, Faults
 from node.base.integers import parse_integer
+from node.client.blocks import Block
 from node.client.client import Client
+from node.client.registry import Clients
 from node.commands.cluster_access import ClusterAccess
 from node.config.table import CLUSTER_ARCHIVED_UNTIL, CLUSTER_LAST_BACKUP
 from node.observe.log import Log
@@ -23,6 +25,7 @@ from node.search.service import Search
 
 ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
 BUS_PORT_OFFSET = 10_000
+_VOTERS_POLL_MS = 20
 _BY_RANGE = "O(N), N: slots"
 
 
@@ -82,11 +85,14 @@ def meet(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
 
 @command(
     b"CLUSTER|FORGET", arity=3, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
-    needs=ClusterAccess, route=Route.CLUSTER_ONLY,
+    needs=(ClusterAccess, Clients), route=Route.CLUSTER_ONLY,
 )  # fmt: skip
-def forget(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
-    """Makes this node forget another node, and ignore it for a while."""
-    access.cluster.order(lambda core, now_ms: core.forget(node_argument(argv[2]), now_ms))
+def forget(access: ClusterAccess, clients: Clients, client: Client, argv: list[bytes]) -> bytes | Block:
+    """Makes this node forget another node, and ignore it for a while. A named voter is replaced first."""
+    cluster, node = access.cluster, node_argument(argv[2])
+    if client.may_block and cluster.order(lambda core, now_ms: core.release_voter(node, now_ms)):
+        return clients.retry_after(_VOTERS_POLL_MS, client, argv)
+    cluster.order(lambda core, now_ms: core.forget(node, now_ms))
     return OK
 
 

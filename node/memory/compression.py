@@ -33,7 +33,7 @@ from itertools import chain, product
 
 from node.base.integers import parse_integer
 from node.base.state import StateFlag
-from node.client.blocks import POSTPONED, Block
+from node.client.blocks import Block
 from node.client.client import Client
 from node.config import table as directives
 from node.context import NodeContext
@@ -258,18 +258,7 @@ class Compression:
 
     def postpone(self, client: Client, argv: list[bytes]) -> Block:
         """The block for a request that is run again after `is_making_room`."""
-        block = Block(POSTPONED, None, lambda: b"", lambda: None, retry=True, may_time_out=False)
-
-        def poll() -> None:
-            if client.blocked is not block or client.closing:
-                return
-            if self.is_making_room:
-                self._timers.after(_POLL_MS, poll)
-            else:
-                self._clients.retry_as(client, argv)
-
-        self._timers.after(_POLL_MS, poll)
-        return block
+        return self._clients.retry_after(_POLL_MS, client, argv, lambda: self.is_making_room)
 
     # Cycles
 

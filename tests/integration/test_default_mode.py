@@ -39,6 +39,9 @@ class Bare:
     def signal(self, number):
         self._process.send_signal(number)
 
+    def name(self):
+        return self.client.execute_command("CLUSTER", "MYID")
+
     def cluster_info(self):
         return self.client.execute_command("CLUSTER", "INFO")
 
@@ -128,7 +131,7 @@ def test_the_clusters_of_shoal_testing(config, state):
 
 
 @pytest.mark.needs("redis-cli")
-def test_a_cluster_that_redis_cli_creates_loses_nothing_to_a_stalled_replica(bare):
+def test_a_cluster_that_redis_cli_creates_loses_nothing_and_can_shrink(bare):
     nodes = {node.port: node for node in [bare("--cluster-enabled", "yes") for _ in range(6)]}
     addresses = [f"127.0.0.1:{port}" for port in nodes]
     create = [
@@ -156,3 +159,11 @@ def test_a_cluster_that_redis_cli_creates_loses_nothing_to_a_stalled_replica(bar
     )
     primary.start()
     wait_until(lambda: primary.client.get("{b}:99") and replica.client.dbsize() == 100, not_yet=RedisError)
+    voters = primary.client.info()["cluster_voters"]
+    leaver = next(
+        node for node in nodes.values() if node.client.role()[0] == "slave" and node.name() in voters
+    )
+    name = leaver.name()
+    subprocess.run([*create[:2], "del-node", addresses[0], name], check=True, timeout=TIMEOUT_S)
+    assert name not in primary.client.execute_command("CLUSTER", "NODES")
+    assert len(primary.client.info()["cluster_voters"].split(",")) == 5

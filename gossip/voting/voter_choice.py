@@ -1,7 +1,7 @@
-"""A durable cluster that has never had named voters names them by itself, since its shards need records.
+"""The nodes choose the voters for tools that know only Redis: the first ones, and one to replace a leaver.
 
-Tools that know only Redis name none, and a failover by Redis's rule can lose writes. That risk begins with
-the first replica, among three nodes. A primary without slots is not named, or it would pass for a witness.
+A durable cluster needs named voters, because a failover by Redis's rule can lose writes. That risk begins
+with the first replica, among three nodes. A primary without slots is not named, or it would pass for a witness.
 
 Every member must be durable and every slot assigned, so no part of a cluster that is still forming names its
 own. The nodes take turns in the order of their ids, once the candidates have stayed the same for a moment.
@@ -15,6 +15,7 @@ from contextlib import suppress
 from gossip.context import Context, TimedTask
 from gossip.errors import ClusterError
 from gossip.member import Member
+from gossip.messages import NodeId
 from gossip.placement import VOTERS_MIN, Location, select
 from gossip.slots import SLOT_COUNT
 from gossip.voters import NEVER_NAMED
@@ -23,7 +24,11 @@ from gossip.voting.voter_change import VoterChange
 TURN_MS = 400
 
 
-class FirstVoters:
+def _location(member: Member) -> Location:
+    return Location(member.ip, member.availability_zone)
+
+
+class VoterChoice:
     def __init__(self, ctx: Context, change: VoterChange) -> None:
         self._ctx = ctx
         self._change = change
@@ -42,9 +47,29 @@ class FirstVoters:
         if ctx.now_ms < self._due_ms:
             ctx.timers.at(TimedTask.FIRST_VOTERS, self._due_ms)
             return
-        chosen = select([Location(each.ip, each.availability_zone) for each in self._seen], 0)
+        chosen = select(list(map(_location, self._seen)), 0)
         with suppress(ClusterError):  # as when a member is unreachable
             self._change.propose(0, [self._seen[at].node_id for at in chosen], cause="durable mode")
+
+    def release(self, node_id: NodeId) -> bool:
+        """Starts to replace this voter, or returns to Redis's rule if too few nodes are left.
+
+        Returns False once the node may be forgotten. Raises ClusterError.
+        """
+        state = self._ctx.state
+        named = state.voter_set.named | (self._change.next_voters or frozenset())
+        if node_id not in named or state.members.get(node_id) in (state.me, state.me.primary):
+            return False
+        self._change.require_majorities(self._change.next_voters)
+        if self._change.next_voters is None:
+            left = [each for each in (state.me, *state.others()) if each.node_id != node_id]
+            left = [each for each in left if each.node_id in named or each.slots or each.is_replica]
+            live = [each for each in left if not each.unreachable]
+            able = live if len(live) >= VOTERS_MIN else left
+            keep = [at for at, each in enumerate(able) if each.node_id in named]
+            chosen = [able[at].node_id for at in select(list(map(_location, able)), 0, keep, len(named))]
+            self._change.propose(state.voter_set.version, chosen, cause="one is to be forgotten")
+        return True
 
     def _candidates(self) -> list[Member]:
         """The nodes with data, primaries first; none unless voters are to be named."""

@@ -1,9 +1,10 @@
-"""A durable cluster that was formed without voters, as by redis-cli."""
+"""The voters of a durable cluster that redis-cli forms and changes."""
 
 from __future__ import annotations
 
 import pytest
 
+from gossip.errors import ClusterError
 from gossip.settings import Settings
 from gossip.testing.durable.cluster import DurableCluster
 from gossip.voters import NEVER_NAMED
@@ -58,6 +59,41 @@ def test_the_nodes_wait_for_a_member_that_is_down() -> None:
     assert never_names_voters(cluster)
     cluster.start(6)
     assert cluster.advance_until(lambda: has_records(cluster), LONG_MS)
+
+
+def release(cluster: DurableCluster, number: int) -> bool:
+    name, is_pending = cluster.name_of(number), []
+    cluster.act(1, lambda core, now_ms: is_pending.append(core.release_voter(name, now_ms)))
+    return not is_pending[0]
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+@pytest.mark.parametrize(("shards", "replicas", "left"), [(3, 1, 5), (2, 1, 3), (1, 2, 0)])
+def test_a_voter_is_replaced_before_it_is_forgotten(
+    shards: int, replicas: int, left: int, is_dead: bool
+) -> None:
+    cluster = formed(shards, replicas)
+    assert cluster.advance_until(lambda: has_records(cluster), 3_000)
+    state = cluster.core(1).state
+    leaver = max(int(cluster.number_of(each)) for each in state.voter_set.current)
+    if is_dead:
+        cluster.crash(leaver)
+        cluster.advance(TIMEOUT_MS)
+    if not left:
+        cluster.ledger.give_up_records()
+    assert cluster.advance_until(lambda: release(cluster, leaver), LONG_MS)
+    assert len(state.voter_set.named) == left
+    assert cluster.name_of(leaver) not in state.voter_set.named
+
+
+def test_no_voter_is_replaced_without_a_majority() -> None:
+    cluster = formed(1, 2)
+    assert cluster.advance_until(lambda: has_records(cluster), 3_000)
+    cluster.crash(2)
+    cluster.crash(3)
+    cluster.advance(TIMEOUT_MS)
+    with pytest.raises(ClusterError, match="majority of the current voters"):
+        release(cluster, 3)
 
 
 def test_a_return_to_the_rule_of_redis_stands() -> None:
