@@ -294,7 +294,8 @@ class Leader:
             if progress.join and self._has_joined(record, node, progress.join):
                 copies[node] = progress.join[0]
         sound = {node: copy_id for node, copy_id in copies.items() if self._is_sound(node)}
-        kept = min(record.minimum, settings.minimum_of(len(ctx.state.shard()) + 1))
+        size = sum(each.shard_id == record.shard for each in ctx.state.members.values())
+        kept = min(record.minimum, settings.minimum_of(size))
         minimum = max(kept, settings.minimum_of(len(sound))) or record.minimum
         wanted = wanted._replace(minimum=minimum)
         if not record.is_active and len(copies) < minimum:

@@ -371,15 +371,18 @@ class DurableChaos(Chaos):
     def _end_records(self) -> None:
         """End the records under faults, and let them begin again under more."""
         cluster, ledger = self._cluster, self._cluster.ledger
-        way = self._rng.choice(("voters", "degrade"))
+        way, before = self._rng.choice(("voters", "degrade")), cluster[1].settings
 
         def switch(*, on: bool) -> None:
             if not on:
                 ledger.give_up_records()
             if way == "voters":
                 self._change_voters(None if on else [])
+            elif on:  # as before, whatever a winner has inherited meanwhile
+                minimum = {"must_acknowledge": before.must_acknowledge, "may_shrink": before.may_shrink}
+                cluster.configure(self._numbers, may_degrade=False, **minimum)
             else:
-                cluster.configure(self._numbers, may_degrade=not on)
+                cluster.configure(self._numbers, may_degrade=True)
 
         def insist() -> None:
             if way == "degrade":  # a winner may have inherited the minimum

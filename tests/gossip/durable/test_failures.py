@@ -61,6 +61,20 @@ def test_a_shard_writes_through_the_death_of_each_node() -> None:
 # losses
 
 
+def test_a_failover_does_not_lower_the_minimum_of_three_nodes() -> None:
+    """The dead primary is no replica of its successor, but still belongs to the shard."""
+    cluster = DurableCluster(1, 5, Settings(node_timeout_ms=TIMEOUT_MS, is_durable=True))
+    cluster.form(2, witnesses=2, voters=(1, 4, 5))
+    cluster.recover()
+    cluster.crash(1)
+    assert cluster.writes_within(1_000)
+    cluster.advance(1_000)
+    assert cluster.core(cluster.owner()).record.minimum == 2
+    cluster.crash(5 - cluster.owner())
+    cluster.advance(100)
+    assert not cluster.writes_within(LONG_MS)
+
+
 def test_a_cache_gets_no_record_while_the_winner_of_its_election_is_silent() -> None:
     cluster = DurableCluster(1, 4, Settings(node_timeout_ms=TIMEOUT_MS))
     cluster.form(1, witnesses=2, voters=(1, 3, 4))

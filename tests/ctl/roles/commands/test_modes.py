@@ -136,16 +136,19 @@ def test_the_minimum_follows_the_shard_as_one_node_grows_and_shrinks(ctl, start)
     assert (values(port), mode(ctl)) == ({value}, "durable")
 
 
-def test_the_last_of_three_nodes_does_not_write_alone(ctl, start):
+@pytest.mark.parametrize("first", [0, 1], ids=["primary", "replica"])
+def test_the_last_of_three_nodes_does_not_write_alone(ctl, start, first):
     port = start(3, 2, "--witness")
     ctl("add-node", "--witness", "--yes")
-    ctl("voters", *(str(port + each) for each in (0, 3, 4)), "--yes")
-    kill(ctl, port + 1)
-    write(port)
-    assert minimum(port) == 2
-    kill(ctl, port + 2)
+    ctl("voters", *(str(port + each) for each in (2 - 2 * first, 3, 4)), "--yes")
+    kill(ctl, port + first)
+    write(port + 2)
+    left = {port, port + 1, port + 2} - {port + first}
+    [primary] = [each for each in left if parse_info(send(each, "INFO"))["role"] == "master"]
+    assert minimum(primary) == 2
+    kill(ctl, *left - {primary})
     with pytest.raises(RedisError, match=r"NOREPLICAS|UNCONFIRMED"):
-        send(port, "SET a 1")
+        send(primary, "SET a 1")
 
 
 def test_shards_that_are_added_to_two_nodes_get_records(ctl, start):
