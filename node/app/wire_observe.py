@@ -165,7 +165,8 @@ def _mode_info(services: Services) -> Provider:
     config, cluster = services.config, services.cluster
 
     def fields() -> Iterator[tuple[str, object]]:
-        may_lose = cluster is not None and cluster.core.elects_any_replica
+        is_converting = services.aof.is_starting and services.replication.is_primary
+        may_lose = is_converting or (cluster is not None and cluster.core.elects_any_replica)
         yield "durability_mode", "durable" if keeps_writes(config) and not may_lose else "cache"
         with suppress(OSError):
             disk = os.statvfs(config[directives.DIR])

@@ -87,12 +87,24 @@ def test_a_rewritten_file_keeps_the_mode_and_suits_redis(bare, tmp_path):
     node = bare(str(conf))
     for value, wanted in (("yes", ("cache", "no", "everysec")), ("no", ("durable", "yes", "always"))):
         node.client.config_set("cache", value)
-        wait_until(lambda: not node.client.info()["aof_rewrite_in_progress"])
+        wait_until(lambda wanted=wanted: node.persistence() == wanted)
         node.client.config_rewrite()
         node.kill()
         node.start()
         assert node.persistence() == wanted
         assert "\ncache " not in conf.read_text()
+
+
+def test_a_node_is_a_cache_until_its_first_aof_is_written(bare):
+    node = bare("--cache", "--rdb-key-save-delay", "100000")
+    node.client.mset({f"key:{number}": number for number in range(1000)})
+    node.client.config_set("cache", "no")
+    assert node.persistence() == ("cache", "yes", "always")
+    node.client.config_set("rdb-key-save-delay", 0)
+    wait_until(lambda: node.persistence()[0] == "durable")
+    node.kill()
+    node.start()
+    assert node.client.dbsize() == 1000
 
 
 def test_a_snapshot_that_was_put_beside_the_aof_is_not_ignored(bare):

@@ -14,7 +14,7 @@ from ctl.core.plan.engines import is_supported_shoal
 from ctl.core.plan.steps import PlanError
 from ctl.roles.plan.durable import CONFIRMED, POLICY, confirmation, unrecorded_replica
 from ctl.roles.plan.modes import CACHE
-from ctl.roles.plan.voters import best_voters, voter_steps, wanted_voters, with_witness
+from ctl.roles.plan.voters import best_voters, require_support, voter_steps, wanted_voters, with_witness
 from ctl.snapshot import Address, ClusterSnapshot, Member, NodeView
 from gossip.placement import VOTERS_MIN
 
@@ -56,10 +56,14 @@ def awaited_record(snapshot: ClusterSnapshot) -> str | None:
 
 
 def after_setting(snapshot: ClusterSnapshot, settings: Mapping[str, str]) -> tuple[SetVoters, ...]:
-    """The step that names voters, if nodes with these directives need them for their records."""
+    """The step that names voters, if nodes with these directives need them. Raises PlanError."""
     waits = settings.get(CONFIRMED, "0") != "0" or settings.get(CACHE, "").lower() == "no"
     is_durable = waits and settings.get(POLICY, "").lower() != "degrade"
-    return _first_voters(snapshot) if is_durable and support_records(snapshot.views) else ()
+    if not (is_durable and support_records(snapshot.views)):
+        return ()
+    if len(snapshot.members) >= VOTERS_MIN:
+        require_support(snapshot)
+    return _first_voters(snapshot)
 
 
 def lacks_voters(snapshot: ClusterSnapshot, node_count: int) -> bool:

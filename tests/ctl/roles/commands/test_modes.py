@@ -179,6 +179,13 @@ def test_what_makes_a_cache_says_so(ctl, free_run, options, cause):
         assert client.config_get("appendonly", "appendfsync") == wanted
 
 
+def test_a_cache_is_not_converted_while_a_node_is_down(ctl, start):
+    port = start(4, 0, "--cache")
+    kill(ctl, port + 3)
+    assert "all nodes must agree" in ctl("set-config", "cache", "no", "--yes", status=None)
+    assert parse_info(send(port, "INFO"))["aof_enabled"] == "0"
+
+
 def test_a_cache_is_converted_and_back_and_restarts_keep_the_mode(ctl, start):
     port = start(3, 0, "--cache")
     for conf in ctl.directory.glob("*/node.conf"):  # as 0.14 wrote it
