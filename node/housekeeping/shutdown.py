@@ -4,7 +4,7 @@ A shutdown is requested by a signal or by SHUTDOWN. Unless it is immediate, it f
 and gives clients half of `shutdown-timeout` to read the replies to their writes, while it serves on. Then it
 pauses writes, and waits for lagging replicas and for later replies, for at most `shutdown-timeout`. SHUTDOWN
 ABORT can cancel it meanwhile. Then the data set is saved, if required. If that fails, the node keeps serving,
-unless the shutdown is forced.
+unless the shutdown is forced, or the append-only file has every acknowledged write.
 
 An initial append-only file, as after a full sync, holds nothing until it is written, so the shutdown waits
 for it. redis-server refuses to shut down instead, and the sender of the SIGTERM eventually kills it.
@@ -146,7 +146,9 @@ class ShutdownManager:
         try:
             self._saving.save_last(wanted)
         except SaveError as failed:
-            raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
+            if wanted or not (self._aof.holds_all and self._aof.syncs_always):
+                raise ShutdownError(f"Error trying to save the DB, can't exit: {failed}") from None
+            self._log.warning("Exiting without a snapshot. The AOF has every acknowledged write.")
 
     def _is_voting(self) -> bool:
         """Whether this is a cluster primary with slots, or a named voter."""

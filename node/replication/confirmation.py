@@ -180,7 +180,7 @@ class WriteConfirmation(ReplyQueue):
         late = self.take_reads(now_ms - self._timeout_ms)
         if any(replies.offset > self.guard.visible_offset for replies in late):
             self._refused_read_ms = now_ms
-        self.refuse_reads(late)
+        (self.not_readable if self._aof.writer.error else self.refuse_reads)(late)
         self.watch_reads()
 
     def refuse_reads(self, late: list[HeldReplies]) -> None:

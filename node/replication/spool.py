@@ -7,6 +7,7 @@ an RDB of a readable version, and its checksum must be right.
 from __future__ import annotations
 
 import tempfile
+from contextlib import suppress
 from typing import IO
 
 import trio
@@ -61,8 +62,12 @@ class Spool:
 
     def discard(self) -> None:
         if self._synced_bytes:  # freeing its blocks takes long
-            trio.lowlevel.start_thread_soon(self._file.close, lambda _outcome: None)
+            trio.lowlevel.start_thread_soon(self._close, lambda _outcome: None)
         else:
+            self._close()
+
+    def _close(self) -> None:
+        with suppress(OSError):  # it tries again to write what a full disk has refused
             self._file.close()
 
     async def feed(self, data: bytes) -> bool:

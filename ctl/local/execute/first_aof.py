@@ -46,7 +46,7 @@ async def await_complete_aofs(
     timeout_s: float,
 ) -> None:
     """Waits until the nodes' AOFs are complete; raises CtlError after `timeout_s`. A node cannot exit during
-    its first rewrite, and exits without the writes that it has failed to append.
+    its first rewrite, and a cache exits without the acknowledged writes that it has failed to append.
     """
 
     async def obstacle(node: LocalNode) -> tuple[str, str] | None:
@@ -54,7 +54,8 @@ async def await_complete_aofs(
         info = await info_of(local, node, fleet)
         if may_be_writing_first(info, loaded_aof(local, local.address(node))):
             return "is still writing its AOF", "Try again with a longer --timeout."
-        if cannot_append(info) and not await _primary_has_writes(local, info, fleet):
+        may_lose = cannot_append(info) and info.get("durability_mode") != "durable"
+        if may_lose and not await _primary_has_writes(local, info, fleet):
             promote = ", or promote a replica that can write" if int(info.get("connected_slaves", 0)) else ""
             give_up = f"To give up its latest writes: kill -9 {info['process_id']}"
             return "cannot write its AOF", f"Free space on its disk{promote}. {give_up}"
