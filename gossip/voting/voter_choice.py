@@ -1,7 +1,7 @@
 """The nodes choose the voters for tools that know only Redis: the first ones, and one to replace a leaver.
 
 A durable cluster needs named voters, because a failover by Redis's rule can lose writes. That risk begins
-with the first replica, among three nodes. A primary without slots is not named, or it would pass for a witness.
+with the first replica, among three nodes. An empty primary is not named, or it would pass for a witness.
 
 Every member must be durable and every slot assigned, so no part of a cluster that is still forming names its
 own. The nodes take turns in the order of their ids, once the candidates have stayed the same for a moment.

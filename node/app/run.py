@@ -60,6 +60,8 @@ async def load_data(services: Services) -> None:
             services.aof.lineage.require_no_later_snapshot(replay.base_version.id, written_s)
         point = replay.end_position
         services.aof.writer.is_history_due = point is not None
+        if is_replica and replay.has_exited and (resumed := services.aof.lineage.exit_position(point)):
+            replication.restart_from(resumed, is_replica, [])
     else:
         loader = await services.reload.at_start(services.loading)
         replication.has_lost_files = loader is None and _has_served(services)

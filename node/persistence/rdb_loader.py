@@ -27,10 +27,9 @@ from node.observe.access import AccessRecorder
 from node.observe.log import Log
 from node.persistence.files import keep_aside
 from node.persistence.loading import LoadDelay, LoadProgress, TimeSlicer
-from node.persistence.snapshot import COMPRESSION_FIELD, DATE_FIELD, StreamPosition
+from node.persistence.snapshot import COMPRESSION_FIELD, StreamPosition
 
 PIECE_BYTES = 128 * 1024
-_REPLID_BYTES = 40
 _KEYS_IN_STEP = 16
 _BYTES_IN_STEP = 64 * 1024
 
@@ -146,14 +145,7 @@ class RdbLoader:
 
     def position(self) -> StreamPosition | None:
         """The position of the replication stream, if the file has one."""
-        aux = self.aux
-        replid = aux.get(b"repl-id", b"")
-        offset, db = aux.get(b"repl-offset", b""), aux.get(b"repl-stream-db", b"")
-        if len(replid) != _REPLID_BYTES or not offset.isdigit() or not db.isdigit():
-            return None
-        date = aux.get(DATE_FIELD, b"")
-        current_ms = int(date) if date.isdigit() else 0
-        return StreamPosition(int(db), replid, int(offset), aux.get(b"shoal-position", b""), current_ms)
+        return StreamPosition.parse(self.aux)
 
     def _take(self, items: Iterator[Item]) -> Iterator[None]:
         for number, item in enumerate(items):

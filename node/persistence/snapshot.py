@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import chain
 from typing import NamedTuple, Protocol
@@ -37,6 +37,7 @@ RETRIES_WITHOUT_MEMORY = 2
 LINEAGE_FIELD = b"shoal-aof"
 KEY_COUNT_FIELD = b"shoal-keys"  # for `node.replication.data_loss`
 DATE_FIELD = b"shoal-current-ms"  # likewise
+_REPLID_BYTES = 40
 COMPRESSION_FIELD, COMPRESSION_TAG = b"shoal-compressed", b"COMPRESSED:"  # in an RDB file; in an AOF
 
 
@@ -52,6 +53,17 @@ class StreamPosition(NamedTuple):
     offset: int
     in_shard: bytes = b""
     current_ms: int = 0
+
+    @classmethod
+    def parse(cls, aux: Mapping[bytes, bytes]) -> StreamPosition | None:
+        """The position that a snapshot's aux fields state, if any."""
+        replid = aux.get(b"repl-id", b"")
+        offset, db = aux.get(b"repl-offset", b""), aux.get(b"repl-stream-db", b"")
+        if len(replid) != _REPLID_BYTES or not offset.isdigit() or not db.isdigit():
+            return None
+        date = aux.get(DATE_FIELD, b"")
+        current_ms = int(date) if date.isdigit() else 0
+        return cls(int(db), replid, int(offset), aux.get(b"shoal-position", b""), current_ms)
 
     def without_resync(self) -> StreamPosition:
         """The same under a replication id of its own, from which no partial resync can start."""

@@ -96,7 +96,8 @@ def test_a_rewritten_file_keeps_the_mode_and_suits_redis(bare, tmp_path):
 
 
 def test_a_node_is_a_cache_until_its_first_aof_is_written(bare):
-    node = bare("--cache", "--rdb-key-save-delay", "100000")
+    node = bare("--rdb-key-save-delay", "100000")
+    node.client.config_set("cache", "yes")
     node.client.mset({f"key:{number}": number for number in range(1000)})
     node.client.config_set("cache", "no")
     assert node.persistence() == ("cache", "yes", "always")
@@ -178,4 +179,4 @@ def test_a_cluster_that_redis_cli_creates_loses_nothing_and_can_shrink(bare):
     name = leaver.name()
     subprocess.run([*create[:2], "del-node", addresses[0], name], check=True, timeout=TIMEOUT_S)
     assert name not in primary.client.execute_command("CLUSTER", "NODES")
-    assert len(primary.client.info()["cluster_voters"].split(",")) == 5
+    assert len(primary.client.info()["cluster_voters"]) == 5

@@ -31,7 +31,7 @@ from node.formats.stream_marks import USAGE
 from node.persistence.aof.directory import AofDirectory
 from node.persistence.aof.errors import AofError
 from node.persistence.aof.positions import TAG
-from node.persistence.snapshot import LINEAGE_FIELD
+from node.persistence.snapshot import LINEAGE_FIELD, StreamPosition
 
 SAMPLE_BYTES = 4096
 
@@ -66,6 +66,12 @@ class Lineage:
         if field in (after, b"with %b" % aof):
             self._after = after
         return field == after
+
+    def exit_position(self, end: tuple[bytes, int] | None) -> StreamPosition | None:
+        """The final snapshot's position, if the AOF ends there and has not been edited since."""
+        aux = _saved_aux(self._config.resolve(self._config[directives.DBFILENAME])) if self._after else {}
+        position = StreamPosition.parse(aux)
+        return position if position and (position.replid, position.offset) == end else None
 
     def require_no_later_snapshot(self, aof_id: str, written_s: float) -> None:
         """For an AOF that was loaded. Raises AofError."""
@@ -131,9 +137,14 @@ def _sample(path: str) -> bytes:
 
 def _saved_field(path: str) -> bytes:
     """The field in the snapshot's header; empty if there is none."""
+    return _saved_aux(path).get(LINEAGE_FIELD, b"")
+
+
+def _saved_aux(path: str) -> dict[bytes, bytes]:
+    aux = {}
     if os.path.isfile(path):
         with suppress(OSError, RdbError), open(path, "rb") as file:
             for item in takewhile(lambda each: type(each) is Aux, RdbReader().feed(file.read(SAMPLE_BYTES))):
-                if type(item) is Aux and item.name == LINEAGE_FIELD:
-                    return item.value
-    return b""
+                if type(item) is Aux:
+                    aux[item.name] = item.value
+    return aux

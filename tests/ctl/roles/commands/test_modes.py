@@ -144,7 +144,7 @@ def test_the_last_of_three_nodes_does_not_write_alone(ctl, start, first):
     kill(ctl, port + first)
     write(port + 2)
     left = {port, port + 1, port + 2} - {port + first}
-    [primary] = [each for each in left if parse_info(send(each, "INFO"))["role"] == "master"]
+    [primary] = [each for each in left if send(each, "INFO")["role"] == "master"]
     assert minimum(primary) == 2
     kill(ctl, *left - {primary})
     with pytest.raises(RedisError, match=r"NOREPLICAS|UNCONFIRMED"):
@@ -179,11 +179,27 @@ def test_what_makes_a_cache_says_so(ctl, free_run, options, cause):
         assert client.config_get("appendonly", "appendfsync") == wanted
 
 
+def test_a_replica_that_was_stopped_resumes_its_stream(ctl, start):
+    port = start(3, 2)
+    write(port)
+    syncs = send(port, "INFO stats")["sync_full"]
+    ctl("stop", str(port + 1))
+    value = write(port)
+    ctl("start")
+    wait_until(lambda: parse_info(send(port + 1, "CLUSTER INFO"))["shard_is_in_sync"] == "1")
+    assert send(port, "INFO stats")["sync_full"] == syncs
+    ctl("failover", str(port + 1))
+    kill(ctl, port, port + 1, port + 2)
+    ctl("start")
+    assert values(port) == {value}
+    ctl("verify")
+
+
 def test_a_cache_is_not_converted_while_a_node_is_down(ctl, start):
     port = start(4, 0, "--cache")
     kill(ctl, port + 3)
     assert "all nodes must agree" in ctl("set-config", "cache", "no", "--yes", status=None)
-    assert parse_info(send(port, "INFO"))["aof_enabled"] == "0"
+    assert send(port, "INFO")["aof_enabled"] == 0
 
 
 def test_a_cache_is_converted_and_back_and_restarts_keep_the_mode(ctl, start):
