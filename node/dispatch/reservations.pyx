@@ -11,7 +11,7 @@ so a node that has stalled reads a waiting EXEC first. A new reservation never o
 
 `_RESERVE PREPARE lease name shards` follows the reservation of a write to several shards (`node.proxy.commit`). Then only its
 outcome ends the reservation. Where it would otherwise end, it is *detached* from its link. That may last as long as another shard
-is down, so it holds up only its own slots, writes without keys, and fences.
+is down, so it holds up only its own slots, writes without keys, and fences. After `cluster-proxy-timeout` those get an error.
 
 `_RESERVE KEEP` is for reads that are answered at once. It outlasts its EXEC, until the coordinator releases it or the lease
 runs out. It also outlasts its link, whose loss the coordinator may notice too late. A planned failover waits for it. While
@@ -69,6 +69,7 @@ cdef enum:
     PART_COPIES = 3  # of its requests, while it is prepared
 
 cdef const char* _ENDED = b"TRYAGAIN The reservation has ended"
+cdef const char* _UNDECIDED = b"TRYAGAIN A transaction across shards is undecided, because a shard is down or cannot write to its disk"
 
 cdef Block _WAITING = Block(blocks.POSTPONED, None, None, None, retry=True, may_time_out=False)
 _WAITING.is_counted = False
@@ -147,6 +148,9 @@ cdef class Reservations:
             return ADMITTED
         if is_parallel:
             return _leave_to_main(call)
+        if _meets_overdue(self, use):
+            call.reply_error(_UNDECIDED)
+            return REJECTED
         self._waiting[call.client], use.is_woken, call.client.has_state = use, False, True
         self._clients.start_block(call.client, _WAITING)
         return BLOCKED
@@ -162,7 +166,7 @@ cdef class Reservations:
     cdef int _wake(self) except -1:
         cdef SlotUse use
         for waiter, use in self._waiting.items():
-            if not use.is_woken and _may_begin(self, use):
+            if not use.is_woken and (_may_begin(self, use) or (isinstance(waiter, Client) and _meets_overdue(self, use))):
                 use.is_woken = True
                 if isinstance(waiter, Client):
                     _resume(self._clients, waiter)
@@ -420,6 +424,8 @@ cdef class Reservations:
             if grant.lease_ms < 0 < grant.client_id:
                 _let_go(self, grant.client_id)
             grant = following
+        if self._detached_count:
+            self._wake()
         for client in list(self._fences):
             self._fences[client] -= TICK_MS
             if self._fences[client] < 0:
@@ -704,6 +710,18 @@ cdef bint _may_begin(Reservations reservations, SlotUse use) except -1:
             if earlier is use or earlier.conflicts_with(use):
                 return earlier is use
     return True
+
+
+cdef bint _meets_overdue(Reservations reservations, SlotUse use) except -1:
+    """Whether it waits for a part that has been detached for too long. Such a part's lease goes on counting down."""
+    cdef Grant* grant = NULL
+    if not reservations._detached_count or (use.slots is None and use.passes_detached):
+        return False
+    cdef int64_t patience_ms = reservations.parts.patience_ms
+    while (grant := _next(reservations, grant)) != NULL:
+        if grant.client_id < 0 and grant.lease_ms < -patience_ms and (use.slots is None or not use.slots.isdisjoint(_slot_set(grant))):
+            return True
+    return False
 
 
 cdef inline void _resume(ClientTable clients, Client client) noexcept:

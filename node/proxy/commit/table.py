@@ -14,6 +14,7 @@ from itertools import starmap
 from gossip.core import Core
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.config.table import CLUSTER_PROXY_TIMEOUT
 from node.context import NodeContext
 from node.dispatch.propagation import PropagationLog
 from node.dispatch.reservations import Reservations
@@ -68,6 +69,7 @@ class PreparedParts:
         runner: PartRunner,
     ) -> None:
         self._clock, self._policy, self._log = context.clock, context.policy, context.log
+        self._config = context.config
         self._core, self._reservations, self._propagation, self._runner = (
             core,
             reservations,
@@ -81,6 +83,11 @@ class PreparedParts:
         self.marks: dict[bytes, bytes] = {}
         self.on_undecided: list[Callable[[], None]] = []
         reservations.parts = self
+
+    @property
+    def patience_ms(self) -> int:
+        """How long requests wait for an undecided part."""
+        return self._config[CLUSTER_PROXY_TIMEOUT]
 
     # For links. The caller logs the entries that these return. Worker threads call the first two.
 

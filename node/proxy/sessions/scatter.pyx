@@ -49,7 +49,7 @@ cdef enum:
     NS_PER_MS = 1000000
 
 cdef bytes _ALL_OR_NOTHING = (
-    b"-UNCONFIRMED A node failed while this request ran on several shards. "
+    b"-UNCONFIRMED A node or its disk failed while this request ran on several shards. "
     b"It takes effect on all of them or on none, and was not repeated.\r\n"
 )
 cdef bytes _IN_PART = (  # Remove in 0.16

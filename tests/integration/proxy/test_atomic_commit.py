@@ -422,3 +422,20 @@ def test_transactions_are_refused_while_valkey_is_a_member():
         for node in cluster.nodes[:2]:
             node.call("CLUSTER", "FORGET", valkey.node_id)
         wait_until(lambda: transact() == [True, True])
+
+
+def test_requests_for_the_slots_of_an_undecided_part_do_not_wait_for_ever(start_transfer):
+    transfer = start_transfer()
+    transfer.inherited()
+    owner, key = transfer.cluster.direct(transfer.first_replica), transfer.first_key
+    proxied = transfer.cluster.connect(transfer.first_replica)
+    proxied.post(("GET", key))
+    wait_until(lambda: has_waiter(transfer.first_replica))
+    owner.ask("CONFIG", "SET", "cluster-proxy-timeout", 1000)
+    undecided = "TRYAGAIN A transaction across shards is undecided"
+    assert undecided in proxied.next()
+    assert undecided in owner.ask("SET", key, 5)
+    assert undecided in owner.pipeline(*transaction(("INCR", key)))[-1]
+    assert undecided in owner.ask("FLUSHALL")
+    assert owner.ask("PING") == b"PONG"
+    assert transfer.outcome() == ALL

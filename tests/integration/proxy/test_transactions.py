@@ -435,7 +435,7 @@ def test_an_owner_that_dies_after_reserving_leaves_the_outcome_open(start_cluste
         cluster.nodes[first].pause()
     wait_until(lambda: cluster.admins[last].info("stats")["prepared_transactions"] == "1")
     cluster.nodes[first].kill()
-    assert client.next().startswith("-UNCONFIRMED A node failed while this request ran on several shards.")
+    assert client.next().startswith("-UNCONFIRMED A node or its disk failed while this request ran")
 
 
 def test_a_watched_read_whose_owner_dies_is_aborted(start_cluster):
