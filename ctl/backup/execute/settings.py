@@ -21,8 +21,11 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.text import listed, quoted
 from node.resp.client import ReplyError
 
-# With other certificates, networks or replicas, these could cut off clients or stop writes.
-_OF_SITE = re.compile(r"tls-.*|.*protected-mode|masteruser|min-replicas-.*|cluster-(one-shard|inside-.*)")
+# With other certificates, networks, replicas or disks, these could cut off clients, or stop or lose writes.
+_OF_SITE = re.compile(
+    r"tls-.*|.*protected-mode|masteruser|min-replicas-.*|cluster-(one-shard|inside-.*)"
+    r"|cache|appendonly|appendfsync"
+)
 
 
 async def read_settings(fleet: Fleet, snapshot: ClusterSnapshot) -> tuple[Settings, list[str]]:

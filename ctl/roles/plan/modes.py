@@ -45,6 +45,13 @@ def mode_directives(given: Mapping[str, str], *, is_cache: bool) -> Mapping[str,
     return {} if given.get(CACHE) == "yes" or weakening_directive(given) else IMPLIED["no"]
 
 
+def ends_durability(values: Mapping[str, str]) -> bool:
+    """Whether setting these directives makes a durable cluster a cache."""
+    return any(
+        values.get(name, kept).lower() != kept for name, kept in {**IMPLIED["no"], CACHE: "no"}.items()
+    )
+
+
 def with_implied(values: Mapping[str, str]) -> dict[str, str]:
     """Adds the directives that a change of the mode sets too."""
     implied = IMPLIED.get(values.get(CACHE, "").lower(), {})

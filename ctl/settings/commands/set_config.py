@@ -23,7 +23,7 @@ from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.health.plan.findings.drift import is_shareable
 from ctl.roles.plan.durable import CONFIRMED, POLICY, setting_risks
-from ctl.roles.plan.modes import CACHE, require_disk, with_implied
+from ctl.roles.plan.modes import CACHE, CONVERSION_RISK, ends_durability, require_disk, with_implied
 from ctl.roles.plan.records import after_setting
 from ctl.settings.plan import (
     SNAPSHOT_PATH,
@@ -89,6 +89,8 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
             risks += (f"{listed(silent, 'does')} not answer, and will get the change later.",)
         if values.get(CACHE, "").lower() == "no":
             require_disk(snapshot)
+        if snapshot.mode == "durable" and ends_durability(values):
+            risks += (CONVERSION_RISK,)
         if values.keys() & {CACHE, CONFIRMED, POLICY}:
             before, *_ = (await current_settings(fleet, snapshot, [CACHE, CONFIRMED, POLICY])).values()
             naming = after_setting(snapshot, before | values)

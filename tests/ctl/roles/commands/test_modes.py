@@ -195,6 +195,17 @@ def test_a_replica_that_was_stopped_resumes_its_stream(ctl, start):
     ctl("verify")
 
 
+def test_only_set_config_makes_a_cache_and_says_so(ctl, start, tmp_path):
+    port = start(1, 0)
+    assert "becomes a cache" in ctl("set-config", "cache", "yes", "--yes")
+    value = write(port)
+    ctl("backup", str(tmp_path / "backup"))
+    assert "becomes a cache" not in ctl("set-config", "cache", "no", "--yes")
+    send(port, "FLUSHALL")
+    ctl("restore", str(tmp_path / "backup"), "--users-and-settings", "--yes")
+    assert (values(port), mode(ctl)) == ({value}, "durable")
+
+
 def test_a_cache_is_not_converted_while_a_node_is_down(ctl, start):
     port = start(4, 0, "--cache")
     kill(ctl, port + 3)
