@@ -60,7 +60,7 @@ async def load_data(services: Services) -> None:
             services.aof.lineage.require_no_later_snapshot(replay.base_version.id, written_s)
         point = replay.end_position
         services.aof.writer.is_history_due = point is not None
-        if is_replica and replay.has_exited and (resumed := services.aof.lineage.exit_position(point)):
+        if is_replica and not replay.has_gap and (resumed := services.aof.lineage.exit_position()):
             replication.restart_from(resumed, is_replica, [])
     else:
         loader = await services.reload.at_start(services.loading)

@@ -67,11 +67,10 @@ class Lineage:
             self._after = after
         return field == after
 
-    def exit_position(self, end: tuple[bytes, int] | None) -> StreamPosition | None:
-        """The final snapshot's position, if the AOF ends there and has not been edited since."""
+    def exit_position(self) -> StreamPosition | None:
+        """The final snapshot's position, if the AOF had the same data and has not been edited since."""
         aux = _saved_aux(self._config.resolve(self._config[directives.DBFILENAME])) if self._after else {}
-        position = StreamPosition.parse(aux)
-        return position if position and (position.replid, position.offset) == end else None
+        return StreamPosition.parse(aux)
 
     def require_no_later_snapshot(self, aof_id: str, written_s: float) -> None:
         """For an AOF that was loaded. Raises AofError."""

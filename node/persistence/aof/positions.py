@@ -13,8 +13,8 @@ Without a record, `node.replication.data_loss` needs the position in the replica
 bytes as the file, so a mark is written only where that sum would be wrong, as after a PING or GETACK: before
 a primary's next command, at the end of a batch, or by the cron. It omits an id that is unchanged. A bare
 `#AT:` precedes commands that the stream does not count. A clean exit writes `#EXIT:<id>:<offset>`, which
-counts until the next command. Operators edit these files, so a replica resyncs partially from there only if
-its final snapshot vouches for them (lineage.py).
+counts until the next command. Marks allow no partial resync either, since operators edit these files. A
+replica's final snapshot does, if it vouches for them (lineage.py).
 """
 
 from __future__ import annotations
