@@ -78,12 +78,12 @@ x-node: &node
 
 x-environment: &environment
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
+  SHOAL_CACHE: ${SHOAL_CACHE:-}
 
 x-node-environment: &node-environment
   <<: *environment
   # Must be the address in `ports`: without a password, nothing else keeps other machines out.
   SHOAL_PUBLISHED_ON: ${SHOAL_BIND:-127.0.0.1}
-  SHOAL_CACHE: ${SHOAL_CACHE:-}
   SHOAL_ALLOW_EMPTY_PASSWORD: ${SHOAL_ALLOW_EMPTY_PASSWORD:-no}
 
 x-joined: &joined

@@ -31,6 +31,7 @@ from ctl.restarts.plan.rolling import (
     without_replica,
 )
 from ctl.roles.execute.durable import to_cache
+from ctl.roles.plan.modes import STAYS_A_CACHE
 from ctl.roles.plan.records import after_upgrade
 from ctl.snapshot import ClusterSnapshot
 from node.base.version import SHOAL_VERSION
@@ -106,6 +107,8 @@ def command(
         if program.name and not program.name.startswith("shoal "):
             conversion, risk = await to_cache(fleet, snapshot)
             before, risks = (*conversion, *before), (*risk, *risks)
+        elif not has_shoal and upgrade.members and program.name:
+            risks += (STAYS_A_CACHE,)
         steps = upgrade_steps(upgrade, program, before)
         steps += after_upgrade(snapshot, upgrade.members, program.name)
         return await build(fleet, snapshot, "upgrade", title, steps, *risks)

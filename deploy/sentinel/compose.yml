@@ -5,6 +5,7 @@
 #   SHOAL_ANNOUNCE   address announced to clients, servers and sentinels    (127.0.0.1: this machine only)
 #   SHOAL_BIND       address to listen on; 0.0.0.0 for other machines       (127.0.0.1: this machine only)
 #   SHOAL_PASSWORD   password of servers and sentinels                      (none)
+#   SHOAL_CACHE      yes: servers do not sync each write to disk            (no)
 #   SHOAL_SERVER_1_PORT, SHOAL_SENTINEL_1_PORT; likewise for 2 and 3        (6379 to 6381, 26379 to 26381)
 #
 # A SHOAL_BIND that other machines can reach needs SHOAL_PASSWORD, or SHOAL_ALLOW_EMPTY_PASSWORD=yes.
@@ -36,6 +37,7 @@ x-environment: &environment
   SHOAL_ANNOUNCE: ${SHOAL_ANNOUNCE:-127.0.0.1}
   SHOAL_BIND: ${SHOAL_BIND:-127.0.0.1}
   SHOAL_PASSWORD: ${SHOAL_PASSWORD:-}
+  SHOAL_CACHE: ${SHOAL_CACHE:-}
   SHOAL_ALLOW_EMPTY_PASSWORD: ${SHOAL_ALLOW_EMPTY_PASSWORD:-no}
   SHOAL_REPLICAS: >-
     ${SHOAL_ANNOUNCE:-127.0.0.1}:${SHOAL_SERVER_2_PORT:-6380}

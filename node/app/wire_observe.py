@@ -162,11 +162,12 @@ def _data_versions(services: Services) -> Sources:
 
 
 def _mode_info(services: Services) -> Provider:
-    config, cluster = services.config, services.cluster
+    config, cluster, replication = services.config, services.cluster, services.replication
 
     def fields() -> Iterator[tuple[str, object]]:
-        is_converting = services.aof.is_starting and services.replication.is_primary
-        may_lose = is_converting or (cluster is not None and cluster.core.elects_any_replica)
+        is_replicated = not replication.is_primary or bool(replication.primary.replicas.all)
+        may_fail_over = is_replicated if cluster is None else cluster.core.elects_any_replica
+        may_lose = may_fail_over or (services.aof.is_starting and replication.is_primary)
         yield "durability_mode", "durable" if keeps_writes(config) and not may_lose else "cache"
         with suppress(OSError):
             disk = os.statvfs(config[directives.DIR])

@@ -18,6 +18,8 @@ from node.config.table import (
     SAVE,
 )
 
+_AS_CTL_READS = {"true": "yes", "on": "yes", "1": "yes", "false": "no", "off": "no", "0": "no"}
+
 
 def choose_mode(config: Config, given: Collection[Directive[Any]], was_cache: bool | None) -> None:
     """Sets `cache` unless it is `given`, and then the persistence that it implies. Raises ConfigError.
@@ -29,7 +31,9 @@ def choose_mode(config: Config, given: Collection[Directive[Any]], was_cache: bo
     elif was_cache is not None:
         is_cache = was_cache
     elif chosen := os.environ.get(CACHE_VARIABLE):
-        is_cache = CACHE.parse([chosen]) or (APPENDONLY in given and not config[APPENDONLY])
+        is_cache = CACHE.parse([_AS_CTL_READS.get(chosen.lower(), chosen)]) or (
+            APPENDONLY in given and not config[APPENDONLY]
+        )
     else:
         is_cache = any(each in given for each in (SAVE, APPENDONLY, APPENDFSYNC)) and not _syncs_each_write(
             config

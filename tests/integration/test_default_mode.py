@@ -75,6 +75,7 @@ def test_a_killed_primary_and_its_replica_keep_their_keys(bare):
     replica = bare("--replicaof", f"127.0.0.1 {primary.port}")
     primary.client.mset({f"key:{number}": number for number in range(1000)})
     wait_until(lambda: replica.client.dbsize() == 1000, not_yet=RedisError)
+    assert primary.persistence() == replica.persistence() == ("cache", "yes", "always"), "in a failover"
     primary.kill()
     primary.start()
     primary.client.set("later", 1)
@@ -125,16 +126,16 @@ def test_a_snapshot_that_was_put_beside_the_aof_is_not_ignored(bare):
     assert node.client.keys() == ["restored"]
 
 
-@pytest.mark.parametrize("first", ["yes", "no"])
+@pytest.mark.parametrize("first", ["yes", "no", "true"])
 def test_a_member_keeps_its_mode_whatever_the_variable_says(bare, monkeypatch, first):
     monkeypatch.setenv("SHOAL_CACHE", first)
     node = bare("--cluster-enabled", "yes")
     before = node.persistence()
     node.kill()
-    monkeypatch.setenv("SHOAL_CACHE", "no" if first == "yes" else "yes")
+    monkeypatch.setenv("SHOAL_CACHE", "yes" if first == "no" else "no")
     node.start()
     assert node.persistence() == before
-    assert before[0] == ("cache" if first == "yes" else "durable")
+    assert before[0] == ("durable" if first == "no" else "cache")
 
 
 @pytest.mark.parametrize(("config", "state"), [({}, b"active"), ({"cache": "yes"}, b"off")])

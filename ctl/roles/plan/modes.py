@@ -21,6 +21,7 @@ DURABLE_NOTE = (
     f"Every acknowledged write is kept on disk. Allow each node {DISK_FACTOR} times the size of its data; "
     "--cache needs less, and is faster."
 )
+STAYS_A_CACHE = f"The cluster stays a cache. Once all nodes run Shoal, `{TO_DURABLE}` makes it durable."
 CONVERSION_RISK = (
     "The cluster becomes a cache, so a failover can lose acknowledged writes. "
     f"With only Shoal nodes, `{TO_DURABLE}` converts it back."
