@@ -231,6 +231,7 @@ class Core:
         with self._input(now_ms):
             self._parts.voter_change.check_may_leave(node_id, "forget")
             self._parts.admin.forget(node_id)
+            self._parts.voter_choice.look()
 
     def release_voter(self, node_id: NodeId, now_ms: int) -> bool:
         """Precedes `forget`. True while the node is a voter that is being replaced."""

@@ -5,7 +5,7 @@ with the first replica, among three nodes. An empty primary is not named, or it 
 
 Every member must be durable and every slot assigned, so no part of a cluster that is still forming names its
 own. The nodes take turns in the order of their ids, once the candidates have stayed the same for a moment.
-That also lets `ctl` go first. An operator's return to Redis's rule stands.
+That also lets `ctl` go first. A return to Redis's rule stands, unless the cluster was too small since.
 """
 
 from __future__ import annotations
@@ -34,10 +34,13 @@ class VoterChoice:
         self._change = change
         self._seen: list[Member] = []
         self._due_ms = 0
+        self._open_stage = NEVER_NAMED  # the one in which we may name voters
 
     def look(self) -> None:
-        """Called with each round of heartbeats, and when our turn comes."""
+        """Called with each round of heartbeats, after FORGET, and when our turn comes."""
         ctx, state = self._ctx, self._ctx.state
+        if len(state.members) < VOTERS_MIN and not state.has_named_voters:
+            self._open_stage = state.voter_set
         before, self._seen = self._seen, self._candidates()
         if not self._seen:
             return
@@ -49,7 +52,8 @@ class VoterChoice:
             return
         chosen = select(list(map(_location, self._seen)), 0)
         with suppress(ClusterError):  # as when a member is unreachable
-            self._change.propose(0, [self._seen[at].node_id for at in chosen], cause="durable mode")
+            voters = [self._seen[at].node_id for at in chosen]
+            self._change.propose(state.voter_set.version, voters, cause="durable mode")
 
     def release(self, node_id: NodeId) -> bool:
         """Starts to replace this voter, or returns to Redis's rule if too few nodes are left.
@@ -74,7 +78,11 @@ class VoterChoice:
     def _candidates(self) -> list[Member]:
         """The nodes with data, primaries first; none unless voters are to be named."""
         state = self._ctx.state
-        if not state.me.is_durable or state.voter_set != NEVER_NAMED or self._change.next_voters is not None:
+        if (
+            not state.me.is_durable
+            or state.voter_set != self._open_stage
+            or self._change.next_voters is not None
+        ):
             return []
         if len(state.assigned) < SLOT_COUNT or not all(each.is_durable for each in state.members.values()):
             return []

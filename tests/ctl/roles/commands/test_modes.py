@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import subprocess
 from itertools import count
 
 import psutil
@@ -14,7 +15,7 @@ from redis.retry import Retry
 from ctl.snapshot import parse_info
 from programs import program
 from small_clusters import send
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("default_mode")
 
@@ -204,6 +205,22 @@ def test_only_set_config_makes_a_cache_and_says_so(ctl, start, tmp_path):
     send(port, "FLUSHALL")
     ctl("restore", str(tmp_path / "backup"), "--users-and-settings", "--yes")
     assert (values(port), mode(ctl)) == ({value}, "durable")
+
+
+@pytest.mark.needs("redis-cli")
+def test_three_nodes_fail_over_again_after_redis_cli_has_replaced_one(ctl, start):
+    port = start(3, 2)
+    value, cli = write(port), [program("redis-cli"), "--cluster"]
+    for words in (
+        ["del-node", f"127.0.0.1:{port}", send(port + 2, "CLUSTER MYID")],
+        ["add-node", f"127.0.0.1:{port + 2}", f"127.0.0.1:{port}", "--cluster-slave"],
+    ):
+        if words[0] == "add-node":  # a forgotten ID is refused for a minute
+            send(port + 2, "CLUSTER RESET HARD")
+        subprocess.run([*cli, *words], check=True, capture_output=True, timeout=TIMEOUT_S)
+    wait_until(lambda: parse_info(send(port, "CLUSTER INFO")).get("shard_in_sync", "").count(",") == 2)
+    kill(ctl, port)
+    assert values(port + 1) == {value}
 
 
 def test_a_cache_is_not_converted_while_a_node_is_down(ctl, start):
