@@ -244,10 +244,12 @@ def _behind(view: NodeView, running: set[str]) -> bool:
 
 
 def _unmet(snapshot: ClusterSnapshot) -> str | None:
+    epochs = [view.myself.config_epoch for view in snapshot.views if view.myself.slots]
     running = {view.myself.node_id for view in snapshot.views}
     return first_unmet(
         [f"{address} does not answer ({reason})" for address, reason in snapshot.unreachable.items()]
         + [f"{view.address} says cluster_state:fail" for view in snapshot.views if not view.state_ok]
         + [f"{view.address} is still synchronising" for view in snapshot.views if _behind(view, running)]
         + [unacknowledged(snapshot, view) for view in snapshot.views]
+        + ["two primaries were elected in the same epoch" if len(set(epochs)) < len(epochs) else None]
     )
