@@ -26,7 +26,8 @@ _OF_OTHER_WORKLOADS = rb"WATCH|UNWATCH|HIMPORT|FT\.(?!SUG)\w+"
 _OF_THE_ENCODING = rb"OBJECT|PFDEBUG|JSON\.DEBUG|(TS|TDIGEST)\.INFO|XINFO STREAM|X(ADD|TRIM) .* ~"
 """Their replies or effects change when a value is saved and loaded, as they do on one server."""
 _FAR_TIME = rb".* %d\d+" % (FAR_MS.start // 10_000)
-"""MIGRATE sends a time to live, so an expiry time may shift by the milliseconds of the transfer."""_ABOVE_THE_OUTPUT_LIMIT = rb"TS\.\w*RANGE .* EMPTY"  # a bucket for each gap, which may be millions
+"""MIGRATE sends a time to live, so an expiry time may shift by the milliseconds of the transfer."""
+_ABOVE_THE_OUTPUT_LIMIT = rb"TS\.\w*RANGE .* EMPTY"  # a bucket for each gap, which may be millions
 
 _NEVER_ACTIVE = re.compile(rb"(?<=\ninactive\r\n:)-1")
 """An atomic migration recreates a stream by commands, and none of them sets a consumer's times."""
