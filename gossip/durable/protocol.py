@@ -258,10 +258,16 @@ class DurableProtocol:
         ctx = self._ctx
         if not (ctx.me.is_primary and ctx.settings.minimum_copies and self._health.in_touch):
             return False
-        if ctx.me.unproven or ctx.manual.active:
+        if ctx.me.unproven or ctx.manual.active or any(map(self._may_still_serve, ctx.state.others())):
             return False
         has_replicas = ctx.host.replicas_in_step() + 1 >= ctx.settings.minimum_copies
         return has_replicas and all(each.keeps_records or each.failed for each in ctx.state.others())
+
+    def _may_still_serve(self, member: Member) -> bool:
+        """A primary that we replaced without a record stops only once it misses the majority."""
+        ctx = self._ctx
+        is_recent = member.failed and ctx.now_ms <= member.failed_ms + ctx.settings.node_timeout_ms
+        return is_recent and member.is_primary and member.shard_id == ctx.me.shard_id
 
     def _reserve(self, found: ShardRecord) -> ShardRecord:
         ctx = self._ctx

@@ -91,6 +91,20 @@ def test_a_cache_gets_no_record_while_the_winner_of_its_election_is_silent() -> 
     assert in_sync(cluster) == {1, 2}
 
 
+def test_a_cache_gets_no_record_while_its_replaced_primary_may_still_serve() -> None:
+    cluster = DurableCluster(1, 4, Settings(node_timeout_ms=TIMEOUT_MS))
+    cluster.form(1, witnesses=2, voters=(2, 3, 4))
+    cluster.recover()
+    cluster.cut(1, [2, 3, 4], rejects=True)
+    cluster.pause(1, TIMEOUT_MS // 2)
+    assert cluster.advance_until(lambda: cluster.core(2).state.me.is_primary, TIMEOUT_MS // 3)
+    cluster.configure([2, 3, 4], is_durable=True)
+    assert cluster.advance_until(lambda: cluster.core(2).record is not None, LONG_MS)
+    cluster.advance(1)
+    assert not cluster.core(1).ok
+    cluster.recover()
+
+
 def test_nothing_is_lost_when_a_forgotten_replica_returns() -> None:
     cluster = formed(2, 2, (2, 4, 5))
     cluster.crash(3)
