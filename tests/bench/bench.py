@@ -118,9 +118,13 @@ def taskset(cpu: str | None) -> list[str]:
     return ["taskset", "-c", cpu] if cpu is not None else []
 
 
+AS_THE_PEERS = {"cluster-node-timeout": 15_000, "appendonly": "no"}
+"""Their defaults, which make a cluster a cache."""
+
+
 def cluster_of(command: list[str], cpu: str | None, *options: str, shards: int = 1) -> Cluster:
     """Its nodes are fresh processes, not forks. `options` are pairs such as "--maxmemory", "1gb"."""
-    config = {"cluster-node-timeout": 15_000, **dict(zip(options[::2], options[1::2], strict=True))}
+    config = {**AS_THE_PEERS, **dict(zip(options[::2], options[1::2], strict=True))}
     return Cluster(shards=shards, replicas=0, server=shlex.join([*taskset(cpu), *command]), config=config)
 
 

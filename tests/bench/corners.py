@@ -1,7 +1,7 @@
 """The commands that a proxy port answers by itself, or sends to several nodes, beside one server.
 
-The cluster is that of `make up`, with 200,000 keys. One client sends each command for a moment, to each side
-in turn. Figures are medians of the CPU of all server processes, the worst ratio first.
+The cluster is a cache of six nodes, with 200,000 keys. One client sends each command for a moment, to each
+side in turn. Figures are medians of the CPU of all server processes, the worst ratio first.
 
     python tests/bench/corners.py [--cpu 0] [--rounds 3] [--only REGEX]
 """

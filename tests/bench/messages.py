@@ -12,7 +12,7 @@ import contextlib
 import shlex
 import statistics
 
-from bench import Measured, encode, free_port, taskset
+from bench import AS_THE_PEERS, Measured, encode, free_port, taskset
 from peer import PEER, SHOAL, peer_version
 from side_by_side import Client, pinned
 
@@ -60,8 +60,8 @@ def main() -> None:
     with pinned(args.cpu), contextlib.ExitStack() as stack:
 
         def start(command: list[str], first_node: dict[str, int]) -> Subscribed:
-            server, config = shlex.join([*taskset(args.cpu), *command]), {"cluster-node-timeout": 15_000}
-            cluster = Cluster(server=server, config=config, node_config=[first_node, *[{}] * 5])
+            server = shlex.join([*taskset(args.cpu), *command])
+            cluster = Cluster(server=server, config=AS_THE_PEERS, node_config=[first_node, *[{}] * 5])
             return Subscribed(stack.enter_context(cluster))
 
         ours, theirs = start(SHOAL, {"cluster-proxy-port": (port := free_port())}), start(PEER, {})

@@ -21,7 +21,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-from bench import Measured, Server, free_port, taskset, wait_for
+from bench import AS_THE_PEERS, Measured, Server, free_port, taskset, wait_for
 from peer import PEER, SHOAL, demand, peer_version
 from side_by_side import pinned
 
@@ -98,7 +98,7 @@ def start_nutcracker(stack: contextlib.ExitStack, cpu: str | None) -> Side:
 
 def start_cluster(stack: contextlib.ExitStack, cpu: str | None) -> Side:
     config = {
-        "cluster-node-timeout": 15_000,
+        **AS_THE_PEERS,
         "cluster-proxy-port": (port := free_port()),
         "cluster-proxy-reuse-port": "yes",
         "cluster-databases": 16,
