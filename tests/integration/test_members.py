@@ -176,7 +176,8 @@ def test_one_common_password_among_many_is_enough():
     own = [
         {"user": "ops on +@all " + " ".join(f">{side}{n}" for n in range(12)) + " >common"} for side in "ab"
     ]
-    with testing.Cluster(shards=0, joined=False) as cluster:
+    config = {"cluster-node-timeout": 60_000}  # it limits the handshake, which stretches 26 passwords
+    with testing.Cluster(shards=0, joined=False, config=config) as cluster:
         first, second = (cluster.start_node(config=each) for each in own)
         port = bus_port(first)
         for node in (first, second):
