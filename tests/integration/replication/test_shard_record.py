@@ -325,6 +325,7 @@ def break_off_a_sync(shard: Shard) -> Server:
     for number in range(20):
         primary.call("SET", f"large{number}", os.urandom(200_000))
     primary.call("CONFIG", "SET", "rdb-key-save-delay", 300_000)
+    replica.kill()  # after a clean stop it would resume the stream
     replica.restart()
     eventually(lambda: fields(replica, "INFO", "persistence")["loading"] == "1")
     primary.kill()

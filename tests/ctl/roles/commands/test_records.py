@@ -1,5 +1,8 @@
 """However the durable mode is turned on, its shards get their records."""
 
+import os
+import signal
+
 import pytest
 import redis
 
@@ -58,7 +61,8 @@ def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_
     with connect(port) as primary:
         for key in keys:
             primary.set(key, "value")
-        ctl("stop", str(port + 1))
+        with connect(port + 1) as replica:  # after a clean stop, even an empty one has a position
+            os.kill(replica.info()["process_id"], signal.SIGKILL)
         primary.set("late", "value")
     ctl("stop", str(port))
     ctl("start", str(port + 1), "--timeout", "0.1", status=None)
