@@ -30,7 +30,7 @@ def clients(parity: int) -> list[Client]:
     return [Client(name, at % 2 == 0, at % 3 == parity, 2 + parity, at) for at, name in enumerate(names)]
 
 
-QUICK = "transfers between shards"
+QUICK = "rankings and transfers while the slots of a cache move"
 SCENARIOS = {
     "planned changes": Scenario(
         Setup(tls=True, restricted=True, limits=True, slow_snapshots=True),
