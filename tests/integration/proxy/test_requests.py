@@ -214,10 +214,11 @@ def test_scripts_and_functions_are_loaded_everywhere(cluster, at):
     assert [client.ask("EVALSHA", sha, 1, key) for key in "abc"] == [1, 1, 1]
     assert cluster.admins[3].ask("SCRIPT", "EXISTS", sha) == [1]
     assert cluster.admins[2].ask("SCRIPT", "FLUSH") == b"OK"
-    assert client.ask("SCRIPT", "EXISTS", sha) == cluster.admins[2].ask("SCRIPT", "EXISTS", sha) == [1]
+    assert client.ask("SCRIPT", "EXISTS", sha) == [1]
+    assert [client.ask("EVALSHA", sha, 1, key) for key in "abc"] == [2, 2, 2]
     code = "#!lua name=lib\nredis.register_function('up', function(k) return redis.call('INCR', k[1]) end)"
     assert client.ask("FUNCTION", "LOAD", code) == b"lib"
-    assert [client.ask("FCALL", "up", 1, key) for key in "abc"] == [2, 2, 2]
+    assert [client.ask("FCALL", "up", 1, key) for key in "abc"] == [3, 3, 3]
     assert len(client.ask("FUNCTION", "LIST")) == 1
     assert client.pipeline(("FUNCTION", "FLUSH"), ("FUNCTION", "LIST"), ("EVAL", "return 7", 0)) == [
         b"OK",

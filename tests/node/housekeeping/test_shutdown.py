@@ -27,6 +27,7 @@ class FakeServices:
         self.lagging: list[str] = []
         self.failure = ""
         self.is_first_base_coming = self.is_starting = False
+        self.holds_all = self.syncs_always = False
         self.votes = self.owns_slots = self.is_replica = False
         self.handed_over: list[list[str]] = []
 
