@@ -123,6 +123,7 @@ def restored(operator: Operator, folder: Path, time_ms: int) -> dict[Location, i
 
 
 @pytest.mark.parametrize("is_atomic", [True, False], ids=["atomic", "key by key"])
+@pytest.mark.slow
 def test_restores_during_reshards(certificates: Path, tmp_path: Path, is_atomic: bool) -> None:
     effects = Effects.REROUTES | Effects.SPLITS_SLOTS
     setup = Setup(replicas=0, slow_snapshots=is_atomic, archive="1d")
