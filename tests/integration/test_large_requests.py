@@ -31,6 +31,12 @@ def _error(reply) -> str:
     return str(reply)
 
 
+def _closed_for_memory(node: testing.Node) -> int:
+    """A buffer that cannot grow closes its client, unless the clients' budget has evicted that first."""
+    counts = re.findall(rb"(?:buffer_limit_disconnections|evicted_clients):(\d+)", node.call("INFO", "stats"))
+    return sum(map(int, counts))
+
+
 @pytest.fixture(scope="module")
 def node(module_starter):
     """One with 48 MB left, and values larger than that."""
@@ -246,7 +252,7 @@ def test_a_client_is_closed_before_its_unread_replies_exhaust_the_memory(size, t
         with socket.create_connection(("127.0.0.1", node.port)) as slow:
             with suppress(ConnectionError):
                 slow.sendall(b"GET page\r\n" * (200 * MB // size))
-            wait_until(lambda: b"client_output_buffer_limit_disconnections:1" in node.call("INFO", "stats"))
+            assert wait_until(lambda: _closed_for_memory(node)) == 1
         assert node.call("STRLEN", "page") == size
 
 
@@ -259,7 +265,7 @@ def test_clients_are_closed_before_their_waiting_requests_exhaust_the_memory(key
         for _ in range(100):
             with suppress(ConnectionError):
                 stack.enter_context(socket.create_connection(("127.0.0.1", node.port), 60)).sendall(request)
-        wait_until(lambda: b"client_query_buffer_limit_disconnections:0" not in node.call("INFO", "stats"))
+        wait_until(lambda: _closed_for_memory(node))
         node.call("CLIENT", "UNPAUSE")
 
 
