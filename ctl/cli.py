@@ -6,9 +6,7 @@ until the verb's options are needed.
 
 from __future__ import annotations
 
-import gc
 import json
-import platform
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext
@@ -24,6 +22,7 @@ from click.shell_completion import CompletionItem, get_completion_class
 from ctl.core.commands.option_names import meant_options
 from ctl.core.render.console import say
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES
+from ctl.imports import quick_imports
 from ctl.text import one_line, without_urls
 
 Sections = Mapping[str, Mapping[str, str]]
@@ -273,12 +272,8 @@ def _load(path: str) -> click.Command:
         import_module(module)
     name = _module_of(group, verb)
     if name not in sys.modules:
-        gc.disable()  # searching the modules for garbage would take a fifth of a short run
-        try:
+        with quick_imports():
             import_module(name)
-            gc.freeze()
-        finally:
-            gc.enable()
     command = import_module(name).command
     assert isinstance(command, click.Command)
     return command
@@ -433,7 +428,7 @@ def version_command(ctx: click.Context, as_json: bool) -> None:
     """Print the version."""
     from importlib.metadata import version  # importing it takes longer than all of --help
 
-    number, python = version("shoal"), platform.python_version()
+    number, python = version("shoal"), sys.version.split()[0]
     if as_json:
         click.echo(json.dumps({"version": number, "python": python}))
     else:

@@ -17,9 +17,9 @@ password, and they log in to the servers.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from hashlib import sha256
 from typing import ClassVar, NamedTuple
 
 from ctl.core.plan.steps import ArgumentError, NoAnswerError, PlanError
@@ -112,7 +112,7 @@ OF_SENTINELS = (
 
 
 def hash_of(password: str) -> str:
-    return sha256(password.encode()).hexdigest()
+    return hashlib.sha256(password.encode()).hexdigest()
 
 
 def parse_user_state(user: Value, own_user: Value, own: Value, requirepass: Value, time: Value) -> UserState:

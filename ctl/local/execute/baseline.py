@@ -7,13 +7,13 @@ passwords must not stay there.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import time
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import partial
-from hashlib import sha256
 from pathlib import Path
 
 from ctl.errors import CtlError
@@ -36,7 +36,8 @@ class Baseline:
 
 def _digests(text: str) -> dict[str, str]:
     return {
-        name: sha256(os.fsencode("\n".join(lines))).hexdigest() for name, lines in lines_by_name(text).items()
+        name: hashlib.sha256(os.fsencode("\n".join(lines))).hexdigest()
+        for name, lines in lines_by_name(text).items()
     }
 
 

@@ -6,11 +6,11 @@ CONFIG REWRITE has a file to write to; and passwords do not show in the process 
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
-from hashlib import sha256
 from itertools import chain
 from pathlib import Path
 
@@ -325,7 +325,7 @@ def without_usual_user(before: str, rewritten: str) -> str:
     if lines_by_name(before).keys() & {"user default", "requirepass"} == {"user default"}:
         return rewritten
     password = password_in(rewritten)
-    usual = {*_USUAL_USER, f"#{sha256(os.fsencode(password)).hexdigest()}" if password else "nopass"}
+    usual = {*_USUAL_USER, f"#{hashlib.sha256(os.fsencode(password)).hexdigest()}" if password else "nopass"}
     kept = [line for line in rewritten.splitlines() if {*line.split()} - _IMPLIED_RULES != usual]
     return "\n".join([*kept, ""])
 

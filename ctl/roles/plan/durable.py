@@ -6,8 +6,8 @@ before the reply is sent, in case all nodes of a shard lose power. See docs/dura
 
 from __future__ import annotations
 
+import statistics
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from statistics import mode
 
 from ctl.changes.plan.change import Leave, Move, Restart, Step
 from ctl.core.plan.steps import PlanError
@@ -35,7 +35,7 @@ def inherited_directives(members: Collection[Mapping[str, str]], own: Mapping[st
         return {}
     defaults = {CACHE: "yes", CONFIRMED: "0"}  # for servers without them
     common = {
-        name: mode(each.get(name, defaults.get(name, "")) for each in durable or members)
+        name: statistics.mode(each.get(name, defaults.get(name, "")) for each in durable or members)
         for name in DIRECTIVES
         if name in own
     }

@@ -22,8 +22,7 @@ from ctl.core.commands.common import (
 )
 from ctl.errors import UsageError
 from ctl.local.execute.cluster import LocalCluster, load, require_original
-from ctl.sentinel.execute.gather import MonitoredPrimary
-from ctl.sentinel.execute.local import watch_of
+from ctl.sentinel.execute.gather import MonitoredPrimary, watch_of
 from ctl.snapshot import pinned
 
 DEFAULT_DIRECTORY = "data/sentinel"

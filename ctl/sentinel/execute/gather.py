@@ -12,6 +12,7 @@ from ctl.core.execute.connect.fleet import Credentials, Fleet, concurrently
 from ctl.core.execute.connect.steady_time import steady_ms
 from ctl.core.execute.read.gather import hint_for, nobody_answers
 from ctl.errors import CtlError, UnreachableError, UsageError
+from ctl.local.execute.cluster import LocalCluster
 from ctl.pin import Answer
 from ctl.sentinel.snapshot import (
     DownServers,
@@ -207,6 +208,12 @@ def no_sentinel_answers(silent: dict[Address, str]) -> CtlError:
     many = f"none of {len(silent)} sentinels answers ({address}: {reason})"
     hint = hint_for(reason, PROGRAM)
     return UnreachableError(many if len(silent) > 1 else f"{address}: {reason}", hint)
+
+
+def watch_of(cluster: LocalCluster) -> MonitoredPrimary:
+    """The `MonitoredPrimary` for the primary in a local record."""
+    seeds = cluster.seeds(cluster.sentinels)
+    return MonitoredPrimary(seeds, cluster.watched, cluster.credentials, cluster.sentinel_credentials)
 
 
 def _all_fields(reply: Reply) -> Iterable[dict[str, str]]:

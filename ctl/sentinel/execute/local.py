@@ -31,7 +31,7 @@ from ctl.membership.execute.create import (
     require_unused_directory,
 )
 from ctl.sentinel.execute.convergence import wait_for_convergence
-from ctl.sentinel.execute.gather import PROGRAM, MonitoredPrimary
+from ctl.sentinel.execute.gather import PROGRAM, watch_of
 from ctl.sentinel.execute.strangers import require_unwatched
 from ctl.sentinel.snapshot import SentinelSnapshot
 from ctl.snapshot import Address, parse_info
@@ -55,12 +55,6 @@ class SentinelSpec:
     server: tuple[str, ...]
     directives: tuple[Directive, ...]
     credentials: Credentials
-
-
-def watch_of(cluster: LocalCluster) -> MonitoredPrimary:
-    """The `MonitoredPrimary` for the primary in a local record."""
-    seeds = cluster.seeds(cluster.sentinels)
-    return MonitoredPrimary(seeds, cluster.watched, cluster.credentials, cluster.sentinel_credentials)
 
 
 async def create_watched(

@@ -7,8 +7,8 @@ from ctl.errors import CtlError
 from ctl.local.execute.prefork import OWN_SERVER
 from ctl.sentinel.execute.convergence import wait_for_convergence
 from ctl.sentinel.execute.failover import fail_over
-from ctl.sentinel.execute.gather import SentinelConnections, ask_sentinel
-from ctl.sentinel.execute.local import SentinelSpec, create_watched, watch_of
+from ctl.sentinel.execute.gather import SentinelConnections, ask_sentinel, watch_of
+from ctl.sentinel.execute.local import SentinelSpec, create_watched
 from ctl.sentinel.snapshot import SentinelSnapshot, SentinelView, primary_address
 from shoal.testing.setups import HOST, PRIMARY_NAME, TIMEOUT_S
 from shoal.testing.supervisor.rig import Rig, ignore
