@@ -248,6 +248,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/replicas.py
 	@$(BIN)/python tests/bench/containers.py peaks
 	@$(BIN)/python tests/bench/containers.py capacity
+	@$(BIN)/python tests/bench/verbs.py
 	@$(BIN)/python tests/bench/large.py
 	@$(BIN)/python tests/bench/search_shards.py
 	@$(BIN)/python tests/bench/fragmentation.py

@@ -1,11 +1,13 @@
 """Large clusters: what a node costs, and how soon a third of the primaries is replaced.
 
-    python tests/bench/large.py [--real 6 120 250] [--peer 6 120] [--mixed 120] [--simulated 120 250 1000]
+    python tests/bench/large.py [--real 6 120 250] [--cache 120] [--peer 6 120] [--mixed 120]
+                                [--simulated 120 250 1000]
 
 Each option takes sizes; without options, these are run. Half of the nodes are replicas, and the node timeout
 is 15 s. Real nodes are processes on this machine, created by `ctl`: Shoal (--real), the peer (--peer), or
-half of each (--mixed). The primaries are killed with SIGKILL. They count as replaced when their replicas are
-primaries and every node says cluster_state:ok.
+half of each (--mixed). Shoal is durable, unless it runs as --cache. The last primaries are killed with
+SIGKILL, since the first ones are the voters. They count as replaced when their replicas are primaries and
+every node says cluster_state:ok.
 """
 
 from __future__ import annotations
@@ -181,13 +183,18 @@ def replace_s(shards: list[tuple[Node, Node]], nodes: list[Node]) -> float:
 def measure_real(kind: str, count: int, idle_s: float) -> None:
     with tempfile.TemporaryDirectory(prefix="shoal-large-") as directory, ExitStack() as stack:
         start_s = time.monotonic()
-        server = ("--server", *PEER) if kind == "peer" else ()
+        server = {"peer": ("--server", *PEER), "cache": ("--cache",)}.get(kind, ())
         stack.enter_context(
             mixed(count, directory) if kind == "mixed" else of_one_kind(count, directory, *server)
         )
         create_s = time.monotonic() - start_s
         nodes = [Node(BASE_PORT + number) for number in range(count)]
-        name = {"real": "Shoal", "peer": peer_version(), "mixed": "half of each"}[kind]
+        name = {
+            "real": "Shoal",
+            "cache": "Shoal as a cache",
+            "peer": peer_version(),
+            "mixed": "half of each",
+        }[kind]
         print(f"| {name} | {count} | {create_s:.1f} s |", end="", flush=True)
         replicas = [node for node in nodes if not node.is_primary()]
         wait_for_each(replicas, Node.has_synced, "the replicas have synced")
@@ -199,14 +206,14 @@ def measure_real(kind: str, count: int, idle_s: float) -> None:
         print(f" {inspect_s('status'):.1f} s | {inspect_s('check'):.1f} s |", end="", flush=True)
         killed = len(shards) // 3
         manual_s = statistics.median(
-            manual_failover_s(replica) for _, replica in shards[killed:][:MANUAL_FAILOVERS]
+            manual_failover_s(replica) for _, replica in shards[:-killed][:MANUAL_FAILOVERS]
         )
         print(f" {manual_s * 1000:.0f} ms |", end="", flush=True)
         rebalanced = (
             f"{rebalance_s(shards[0][0]):.1f} s" if count <= REBALANCED_MAX and kind != "mixed" else ""
         )
         print(f" {rebalanced} | {killed} |", end="", flush=True)
-        print(f" {replace_s(shards[:killed], nodes):.1f} s |", flush=True)
+        print(f" {replace_s(shards[-killed:], nodes):.1f} s |", flush=True)
 
 
 # --- simulated nodes ---------------------------------------------------------------------------------------
@@ -258,7 +265,13 @@ def measure_simulated(count: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    kinds = {"real": [6, 120, 250], "peer": [6, 120], "mixed": [120], "simulated": [120, 250, 1000]}
+    kinds = {
+        "real": [6, 120, 250],
+        "cache": [120],
+        "peer": [6, 120],
+        "mixed": [120],
+        "simulated": [120, 250, 1000],
+    }
     for kind in kinds:
         parser.add_argument(f"--{kind}", type=int, nargs="+", default=[], metavar="NODES")
     parser.add_argument(
