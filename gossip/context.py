@@ -43,6 +43,8 @@ SMALL_MEMBERS_MAX = 30
 SAVE_MS_PER_MEMBER = 20
 """How long news waits for further news, for each member beyond SMALL_MEMBERS_MAX."""
 SAVE_MS_MAX = 5_000
+RESEND_MS = 100
+RESEND_MS_PER_MEMBER = 3
 
 
 class TimedTask(Enum):
@@ -144,6 +146,11 @@ class Context:
     @property
     def is_large(self) -> bool:
         return len(self.state.members) > SMALL_MEMBERS_MAX
+
+    @property
+    def resend_ms(self) -> int:
+        """How long a request waits for its answer. All shards may be asking the same few voters."""
+        return max(len(self.state.members) * RESEND_MS_PER_MEMBER, RESEND_MS)
 
     @property
     def is_gathering(self) -> bool:

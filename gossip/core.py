@@ -108,7 +108,7 @@ class Core:
     def rest_ms(self) -> int:
         """How long the adapter may leave its links unread, to save CPU (`gossip.pacing`)."""
         ctx, count = self._ctx, len(self.state.members)
-        if not ctx.is_large or ctx.is_gathering:
+        if not ctx.is_large or ctx.is_gathering or ctx.me.named_vote:
             return 0
         return min(ctx.pace.rest_ms(ctx.me, count, ctx.now_ms), ctx.settings.node_timeout_ms // REST_FRACTION)
 

@@ -4,6 +4,7 @@ When many nodes join or fail at once, every node gets hundreds of messages, one 
 message costs more than handling it, and each vote costs a write to disk. So while a large cluster changes
 that fast, a node *rests* between two readings of its links, and then handles all that has come together.
 A replica whose own primary is in trouble does not rest, because the next candidate waits for its request.
+Nor does a named voter, for which every election waits.
 
 The bus is *congested* during such changes, and while many PONGs take long. Nodes that do not answer at all
 are no sign of that, so a silent zone is detected as quickly as a single node.

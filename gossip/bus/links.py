@@ -119,7 +119,10 @@ class BusLinks:
         assert member is not None
         # A dying process may reset a connection before its host refuses them.
         may_be_dying = member.refused_since_ms or ctx.now_ms - member.ping_sent_ms < DYING_MS
-        if member.handshake or (may_be_dying and member.reached and not member.unreachable):
+        # Most nodes of a large cluster have no say in the verdict, and can wait for the FAIL message.
+        has_say = not (ctx.is_large and ctx.state.has_named_voters) or ctx.me.votes or member.votes
+        matters = has_say or same_shard(member, ctx.me)
+        if member.handshake or (may_be_dying and matters and member.reached and not member.unreachable):
             self.lost(link, ctx.now_ms + RETRY_MS)
         else:
             pause_ms = min(len(ctx.state.members) * RETRY_MS_PER_MEMBER, ctx.settings.heartbeat_ms)

@@ -20,7 +20,6 @@ from gossip.member import Member
 from gossip.messages import NodeId, RecordMessage, RecordStep
 from gossip.records import ShardRecord, latest
 
-RESEND_MS = 100
 BACK_OFF_MS = 40
 BACK_OFF_DOUBLINGS_MAX = 6
 EXPIRY_MS_MIN = 5_000
@@ -102,14 +101,14 @@ class Proposer:
                 self._doubt = None
             elif ctx.now_ms >= due_ms:
                 self.propose(lambda found: found)
-            ctx.timers.by(TimedTask.RECORD, ctx.now_ms + RESEND_MS)
+            ctx.timers.by(TimedTask.RECORD, ctx.now_ms + ctx.resend_ms)
         if self._round is not None:
             self._send(self._round)
 
     def _send(self, round_: _Round) -> None:
         ctx = self._ctx
         if ctx.now_ms >= round_.resend_ms:
-            round_.resend_ms = ctx.now_ms + RESEND_MS
+            round_.resend_ms = ctx.now_ms + ctx.resend_ms
             proposal = round_.value if round_.step is RecordStep.ACCEPT else None
             self._shard.ask_voters(round_.step, round_.ballot, proposal, but=round_.agreed)
         ctx.timers.by(TimedTask.RECORD, round_.resend_ms)

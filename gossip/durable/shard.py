@@ -49,6 +49,8 @@ class OwnShard:
         self._presence = presence
         self.to_self: deque[RecordMessage] = deque()
         self.is_yielding = self.holds_position = False
+        self._last_poll: object = None
+        self._polled_ms = 0
         self.enter()
 
     def enter(self) -> None:
@@ -153,9 +155,15 @@ class OwnShard:
         }
 
     def poll(self, members: Iterable[Member]) -> None:
-        """Exchange records and statuses with these nodes."""
-        if links := open_links(members):
-            self._outgoing.send_all(links, self._status_message(self.shard_id, is_reply=False))
+        """Exchange records and statuses with these nodes. A large cluster repeats the same less often."""
+        ctx = self._ctx
+        if not (links := open_links(members)):
+            return
+        message = self._status_message(self.shard_id, is_reply=False)
+        poll = links, message.record, message.status
+        if not (ctx.is_large and poll == self._last_poll and ctx.now_ms < self._polled_ms + ctx.resend_ms):
+            self._last_poll, self._polled_ms = poll, ctx.now_ms
+            self._outgoing.send_all(links, message)
 
     def heard(self, sender: Member, message: RecordMessage) -> None:
         """Take in a STATUS about our shard."""

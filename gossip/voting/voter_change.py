@@ -48,8 +48,6 @@ from gossip.state import random_node_id
 from gossip.voters import VOTERS_MAX, Proposal, VoterSet, format_voters
 from gossip.voting.voter_sync import VoterSync
 
-RESEND_MS = 100
-RESEND_MS_PER_MEMBER = 3
 TAKE_OVER_RESENDS = 5
 EXPIRY_MS_MIN = 10_000
 LEASE_MARGIN_MS = 100
@@ -243,11 +241,7 @@ class VoterChange:
             ctx.timers.cancel(TimedTask.VOTERS)
         else:
             resends = TAKE_OVER_RESENDS + ctx.rng.random() * max(len(ctx.state.voters()), TAKE_OVER_RESENDS)
-            ctx.timers.at(TimedTask.VOTERS, ctx.now_ms + int(resends * self._resend_ms))
-
-    @property
-    def _resend_ms(self) -> int:
-        return max(len(self._ctx.state.members) * RESEND_MS_PER_MEMBER, RESEND_MS)
+            ctx.timers.at(TimedTask.VOTERS, ctx.now_ms + int(resends * ctx.resend_ms))
 
     # the coordinator
 
@@ -303,7 +297,7 @@ class VoterChange:
                 self._conclude(round_)
             else:
                 if ctx.now_ms >= round_.resend_ms:
-                    round_.resend_ms = ctx.now_ms + self._resend_ms
+                    round_.resend_ms = ctx.now_ms + ctx.resend_ms
                     links = open_links(each for each in self._awaited(round_) if not self._is_silent(each))
                     self._outgoing.send_all(links, round_.request._replace(header=self._outgoing.header()))
                 ctx.timers.at(TimedTask.VOTERS, round_.resend_ms)

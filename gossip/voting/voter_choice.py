@@ -21,7 +21,8 @@ from gossip.slots import SLOT_COUNT
 from gossip.voters import NEVER_NAMED
 from gossip.voting.voter_change import VoterChange
 
-TURN_MS = 400
+STEADY_MS = 400
+TURN_RESENDS = 4
 
 
 def _location(member: Member) -> Location:
@@ -45,8 +46,8 @@ class VoterChoice:
         if not self._seen:
             return
         if self._seen != before:
-            turn = sum(node <= ctx.me.node_id for node in state.members)
-            self._due_ms = ctx.now_ms + turn * TURN_MS
+            turn = sum(node < ctx.me.node_id for node in state.members)
+            self._due_ms = ctx.now_ms + STEADY_MS + turn * TURN_RESENDS * ctx.resend_ms
         if ctx.now_ms < self._due_ms:
             ctx.timers.at(TimedTask.FIRST_VOTERS, self._due_ms)
             return
@@ -76,7 +77,10 @@ class VoterChoice:
         return True
 
     def _candidates(self) -> list[Member]:
-        """The nodes with data, primaries first; none unless voters are to be named."""
+        """The nodes with data, primaries first; none unless voters are to be named.
+
+        The order is that of `ctl cluster create`, which would otherwise have to change the voters again.
+        """
         state = self._ctx.state
         if (
             not state.me.is_durable
@@ -86,7 +90,6 @@ class VoterChoice:
             return []
         if len(state.assigned) < SLOT_COUNT or not all(each.is_durable for each in state.members.values()):
             return []
-        replicas = [each for primary in state.slot_owners() for each in primary.replicas]
-        return (
-            [*state.slot_owners(), *replicas] if replicas and state.size + len(replicas) >= VOTERS_MIN else []
-        )
+        primaries = sorted(state.slot_owners(), key=lambda each: each.slots.last())
+        replicas = [each for primary in primaries for each in primary.replicas]
+        return [*primaries, *replicas] if replicas and state.size + len(replicas) >= VOTERS_MIN else []

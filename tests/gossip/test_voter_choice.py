@@ -40,6 +40,17 @@ def test_the_nodes_name_voters_once_and_get_records(shards: int, replicas: int, 
     assert not cluster.core(1).elects_any_replica
 
 
+def test_the_nodes_choose_the_primaries_of_the_first_slots_as_ctl_does() -> None:
+    cluster = formed(6, 1, is_durable=False)
+    cluster.advance(TIMEOUT_MS)
+    assert cluster.try_failover(7)  # so the nodes learn of the first slots' owner last
+    assert cluster.advance_until(lambda: cluster.core(7).state.me.is_primary, LONG_MS)
+    cluster.configure(range(1, 13), is_durable=True)
+    assert cluster.advance_until(lambda: bool(cluster.core(1).state.voter_set.current), LONG_MS)
+    first = {cluster.core(number).state.me.node_id for number in (7, 2, 3, 4, 5)}
+    assert cluster.core(1).state.voter_set.current == first
+
+
 @pytest.mark.parametrize(("shards", "replicas", "empty"), [(3, 0, 0), (1, 1, 0), (1, 1, 1)])
 def test_a_cluster_that_cannot_fail_over_names_none(shards: int, replicas: int, empty: int) -> None:
     assert never_names_voters(formed(shards, replicas, empty=empty))

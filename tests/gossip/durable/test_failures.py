@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
+from gossip import context
 from gossip.admin import FailoverMode, SlotAction
 from gossip.core import Core
 from gossip.health import DownReason
@@ -585,3 +586,17 @@ def test_a_forgotten_voter_brings_back_no_record_after_two_returns_to_redis_rule
     cluster.advance(LONG_MS)
     assert [cluster.core(number).state.voter_set for number in (1, 2, 4, 5)] == [voter_set] * 4
     assert cluster.writes_within(500)
+
+
+def test_bystanders_in_a_large_cluster_wait_for_the_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(context, "SMALL_MEMBERS_MAX", 7)
+    cluster = DurableCluster(1, 8, Settings(is_durable=True))
+    cluster.form(1, voters=(1, 2, 3))
+    cluster.recover()
+    dead = cluster.core(5).state.members[cluster.core(4).state.me.node_id]
+    cluster.crash(4)
+    assert cluster.advance_until(lambda: dead.refused_ms > 0, 1_000, 1)
+    first_ms = dead.refused_ms
+    assert cluster.advance_until(lambda: dead.failed, 1_000, 1)
+    assert dead.refused_ms == first_ms
+    assert cluster.advance_until(lambda: cluster.core(8).state.me.is_primary, 1_000)
