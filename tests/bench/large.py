@@ -210,7 +210,7 @@ def measure_real(kind: str, count: int, idle_s: float) -> None:
         )
         print(f" {manual_s * 1000:.0f} ms |", end="", flush=True)
         rebalanced = (
-            f"{rebalance_s(shards[0][0]):.1f} s" if count <= REBALANCED_MAX and kind != "mixed" else ""
+            f"{rebalance_s(shards[-1][0]):.1f} s" if count <= REBALANCED_MAX and kind != "mixed" else ""
         )
         print(f" {rebalanced} | {killed} |", end="", flush=True)
         print(f" {replace_s(shards[-killed:], nodes):.1f} s |", flush=True)
