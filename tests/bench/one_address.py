@@ -25,6 +25,7 @@ from bench import AS_THE_PEERS, Measured, Server, free_port, taskset, wait_for
 from peer import PEER, SHOAL, demand, peer_version
 from side_by_side import pinned
 
+from ctl.roles.plan.modes import mode_directives
 from shoal.testing import Cluster
 
 KEY, VALUE = "key:__rand_int__", "x" * 100
@@ -96,9 +97,10 @@ def start_nutcracker(stack: contextlib.ExitStack, cpu: str | None) -> Side:
     return Side(port, [proxy, *(server for pair in pairs for server in pair.servers)])
 
 
-def start_cluster(stack: contextlib.ExitStack, cpu: str | None) -> Side:
+def start_cluster(stack: contextlib.ExitStack, cpu: str | None, *, is_cache: bool = True) -> Side:
     config = {
         **AS_THE_PEERS,
+        **mode_directives({}, is_cache=is_cache),
         "cluster-proxy-port": (port := free_port()),
         "cluster-proxy-reuse-port": "yes",
         "cluster-databases": 16,
