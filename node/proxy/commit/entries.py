@@ -10,12 +10,11 @@ and the texts of the scripts that the requests name by their hashes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from gossip.member import Member
 from node.formats.stream_marks import COMMIT
-from node.resp.encode import command
 from node.resp.request import RequestParser
 
 PREPARED, DONE, ENDED = (COMMIT + kind for kind in (b"prepared ", b"done ", b"ended "))
@@ -43,7 +42,7 @@ class Header(NamedTuple):
     shards: bytes
     since_ms: int
     database: int
-    slots: Iterable[int]
+    slots: Collection[int]
 
 
 class Context(NamedTuple):
@@ -54,10 +53,9 @@ class Context(NamedTuple):
     scripts: list[bytes]
 
 
-def prepared(header: Header, context: Context, requests: bytes) -> bytes:
-    slots = b",".join([b"%d" % slot for slot in header.slots])
-    encoded = command([context.user, context.rules, *context.scripts])
-    return b"".join([PREPARED, b"%b %b %d %d %b\n" % (*header[:4], slots), encoded, requests])
+def prepared(header: Header, context: bytes, requests: bytes) -> bytes:
+    slots = (b"%d," * len(header.slots))[:-1] % tuple(header.slots)
+    return b"".join([PREPARED, b"%b %b %d %d %b\n" % (*header[:4], slots), context, requests])
 
 
 def done(name: bytes, shards: bytes) -> bytes:

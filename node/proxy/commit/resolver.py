@@ -16,6 +16,7 @@ from __future__ import annotations
 import secrets
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from functools import cache
 from itertools import islice
 from typing import NamedTuple
 
@@ -116,9 +117,10 @@ class Resolver:
         for name, each in self._table.undecided.items():
             for shard in self._others(each.part.shards):
                 undecided[shard].append(name)
+        others = cache(self._others)
         for name, shards in self._table.marks.items() if self._answers.may_tidy else ():
             if name not in self._needed_by:
-                self._needed_by[name] = self._others(shards)
+                self._needed_by[name] = others(shards).copy()
             for shard in self._needed_by[name]:
                 marks[shard].append(name)
         before, self._questions = self._questions, {}

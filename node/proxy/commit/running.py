@@ -10,7 +10,7 @@ from node.context import NodeContext
 from node.dispatch.dispatcher import Dispatcher
 from node.proxy.commit import entries
 from node.registry.command import Command
-from node.resp.encode import array
+from node.resp.encode import array, bulk, command
 from node.scripting.scripts import ScriptCache
 
 _BY_HASH = (b"EVALSHA", b"EVALSHA_RO")
@@ -30,12 +30,14 @@ class PartRunner:
         self._acl, self._scripts = acl, scripts
         self._new_client, self._dispatcher = new_client, dispatcher
 
-    def context_of(self, link: Client, requests: list[tuple[Command, list[bytes]]]) -> entries.Context:
-        """`requests` may be empty if each uses only the command and the keys that it names."""
-        names = {argv[1].lower() for command, argv in requests if command.name in _BY_HASH}
+    def context_of(self, link: Client, requests: list[tuple[Command, list[bytes]]]) -> bytes:
+        """Encoded. `requests` may be empty if each uses only the command and the keys that it names."""
+        if not requests:
+            return b"*2\r\n%b$0\r\n\r\n" % bulk(link.user)
+        names = {argv[1].lower() for cmd, argv in requests if cmd.name in _BY_HASH}
         texts = [script.text for script in map(self._scripts.by_name.get, names) if script is not None]
-        is_restricted = bool(requests) and link.permissions is not None
-        return entries.Context(link.user, self._acl.rules_of(link) if is_restricted else b"", texts)
+        rules = b"" if link.permissions is None else self._acl.rules_of(link)
+        return command([link.user, rules, *texts])
 
     def run(self, entry: bytes, link: Client | None, first: Callable[[], None]) -> bytes:
         """Calls `first` and runs the requests, as one unit. Returns the reply for the link's EXEC."""
@@ -48,7 +50,7 @@ class PartRunner:
             client.speak(link.reply)
         for text in context.scripts:
             self._scripts.adopt(text, keep=False)
-        known = [(command, argv) for argv in requests if (command := dispatcher.table.resolve(argv))]
+        known = [(cmd, argv) for argv in requests if (cmd := dispatcher.table.resolve(argv))]
         with self._acl.acting_as(client, context.user, context.rules), dispatcher.unit(client):
             first()
             replies = dispatcher.run_reserved(client, known)

@@ -69,13 +69,8 @@ class PreparedParts:
         runner: PartRunner,
     ) -> None:
         self._clock, self._policy, self._log = context.clock, context.policy, context.log
-        self._config = context.config
-        self._core, self._reservations, self._propagation, self._runner = (
-            core,
-            reservations,
-            propagation,
-            runner,
-        )
+        self._config, self._runner = context.config, runner
+        self._core, self._reservations, self._propagation = core, reservations, propagation
         self._by_link: dict[int, Part] = reservations.prepared
         self._known_shards: set[bytes] = set()
         self.parts: dict[bytes, Part] = {}
@@ -193,9 +188,9 @@ class PreparedParts:
 
     def _apply(self, entry: bytes) -> None:
         if entry.startswith(entries.PREPARED):
-            header = entries.header_of(entry)
-            self._remove(header.name)
-            self.parts[header.name] = part = Part(header.name, header.shards, exempted(entry))
+            name, shards, _ = entry[len(entries.PREPARED) : entry.index(b"\n")].split(b" ", 2)
+            self._remove(name)
+            self.parts[name] = part = Part(name, shards, exempted(entry))
             self._inherit(part)
         elif entry.startswith(entries.DONE):
             name, shards = entry.removeprefix(entries.DONE).split()
@@ -237,10 +232,7 @@ class PreparedParts:
                 self._apply(entry)
 
     def _entries(self) -> list[bytes]:
-        return [
-            *(part.entry for part in self.parts.values()),
-            *starmap(entries.done, self.marks.items()),
-        ]
+        return [*(part.entry for part in self.parts.values()), *starmap(entries.done, self.marks.items())]
 
     def saved_records(
         self, writer: RdbWriter, when: int, _dialect: RdbDialect, _is_sync: bool
