@@ -774,6 +774,7 @@ class Services:
             shared=self._shared_state(),
             settings=self.cluster_access.settings,
             runs=self.scripting.runs,
+            scripts=self.scripting.scripts,
             invalidation=self.tracking.invalidation,
         )
 

@@ -7,7 +7,9 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from gossip.member import Member
+from node.base.eager import EagerTasks
 from node.base.faults import Faults
+from node.base.parallel import runs_in_parallel
 from node.client.client import Client
 from node.cluster.service import Cluster
 from node.config.table import CLUSTER_PROXY_TRANSACTIONS
@@ -63,6 +65,9 @@ class Proxy:
             context.timers,
             self._links,
             self._start,
+            EagerTasks(
+                self._start, context.timers, lambda: not (runs_in_parallel() or context.loop.is_pumping)
+            ),
             TopologyWatchers(self.topology),
             Lineages(cluster.core.state),
         )

@@ -9,6 +9,8 @@ from typing import Protocol
 
 import trio
 
+from node.base.eager import in_trio
+
 BURST, INTERVAL_S = 20, 0.1
 
 
@@ -39,7 +41,9 @@ class InfoCache:
     async def share(self, new: SharedInfo, gather: Callable[[], Awaitable[None]]) -> SharedInfo:
         """Returns the latest result, or `new` once `gather` has filled it."""
         if (last := self.recent()) is not None:
-            await self._ended.wait()
+            if not (ended := self._ended).is_set():
+                await in_trio()
+                await ended.wait()
             if last.is_reusable:
                 return last
         now_s, ended = time.monotonic(), trio.Event()

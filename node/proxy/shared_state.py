@@ -16,6 +16,7 @@ from typing import Any
 import trio
 
 from gossip.member import Member
+from node.base.eager import in_trio
 from node.cluster.notes import Greetings, Notes
 from node.cluster.service import Cluster
 from node.context import NodeContext
@@ -83,6 +84,7 @@ class SharedState:
         if any(each not in self._greetings.by_id for each in node_ids):
             self.greet()
         if waiting := [each for each in map(self._greetings.by_id.get, node_ids) if each and each.is_open]:
+            await in_trio()
             with trio.move_on_after(WAIT_S):
                 for greeting in waiting:
                     await greeting.answered.wait()
@@ -90,6 +92,7 @@ class SharedState:
     async def wait_for_any(self) -> None:
         """After a start, waits briefly for the state of any peer."""
         if not self._has_heard.is_set() and len(self._cluster.core.state.members) > 1:
+            await in_trio()
             with trio.move_on_after(WAIT_S):
                 while not self._has_heard.is_set():
                     self.greet()

@@ -12,6 +12,7 @@ from functools import partial
 import trio
 
 from gossip.member import Member
+from node.base.eager import in_trio
 from node.base.errors import CommandError
 from node.client.lines import LINK_NAME
 from node.proxy.commands.survey import BRIEF_TIMEOUT_S, Survey, call, replies_of, surveys
@@ -98,4 +99,5 @@ async def _unblock(survey: Survey, argv: list[bytes]) -> bytes:
             raise CommandError(
                 b"TRYAGAIN The client waits for a node that cannot unblock it. Repeat, or use CLIENT KILL."
             )
+        await in_trio()
         await trio.sleep(_POLL_S)

@@ -22,11 +22,10 @@ async def _get(survey: Survey, argv: list[bytes]) -> bytes:
         b"replicaof": b"",
         b"slaveof": b"",
     }
-    for name, members in (
-        (b"maxmemory", list(survey.deps.state.slot_owners())),
-        (b"maxclients", survey.members),
-    ):
-        if name in values:  # a node that does not answer is taken to have this node's limit
+    state = survey.deps.state
+    for name, members in ((b"maxmemory", state.slot_owners()), (b"maxclients", survey.members)):
+        if name in values and not (values[name] == b"0" and state.me in members):  # else there is no limit
+            # A node that does not answer is taken to have this node's limit.
             answers = await survey.ask(members, sending([*argv[:2], name]), is_brief=True)
             limits = [int(text(elements(each.reply)[1])) for each in answers if each.reply[:1] != b"-"]
             values[name] = b"%d" % total_limit(limits + [int(values[name])] * (len(members) - len(limits)))

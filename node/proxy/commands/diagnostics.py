@@ -12,15 +12,11 @@ from itertools import accumulate
 from node.observe.latency import LatencyEvent
 from node.proxy.commands.survey import Survey, name_of, replies_of, sending, surveys
 from node.proxy.forwarding.frames import elements, text
-from node.proxy.sessions.gathering import ClusterClient, least_of
+from node.proxy.sessions.gathering import ClusterClient, number_in
 from node.proxy.sessions.handlers import gathers
 from node.resp.encode import OK, Encoder, array, bulk, integer
 
 _DEFAULT_COUNT = 10
-
-
-def _number(frame: bytes) -> int:
-    return int(frame[1:])
 
 
 def _double(frame: bytes) -> float:
@@ -54,14 +50,14 @@ async def _run_everywhere(survey: Survey, argv: list[bytes]) -> bytes:
 
 @surveys(b"SLOWLOG|LEN", b"COMMANDLOG|LEN")
 async def _length(survey: Survey, argv: list[bytes]) -> bytes:
-    return integer(sum(map(_number, await survey.ask_everyone(argv))))
+    return integer(sum(map(number_in, await survey.ask_everyone(argv))))
 
 
 @surveys(b"SLOWLOG|GET", b"COMMANDLOG|GET")
 async def _calls(survey: Survey, argv: list[bytes]) -> bytes:
     def time_of(entry: bytes) -> tuple[int, int]:
         entry_id, at_s, *_ = elements(entry)
-        return _number(at_s), _number(entry_id)
+        return number_in(at_s), number_in(entry_id)
 
     entries = sorted(await _entries(survey, argv), key=time_of, reverse=True)
     return array(entries if _count(argv) < 0 else entries[: _count(argv)])
@@ -72,11 +68,11 @@ async def _denials(survey: Survey, argv: list[bytes]) -> bytes:
     if argv[-1].upper() == b"RESET":
         return await _run_everywhere(survey, argv)
     entries = list(map(_fields, await _entries(survey, argv)))
-    entries.sort(key=lambda entry: _number(entry.get(b"timestamp-last-updated", b":0")), reverse=True)
+    entries.sort(key=lambda entry: number_in(entry.get(b"timestamp-last-updated", b":0")), reverse=True)
     for entry in entries:
         if b"entry-id" in entry:  # each node counts from 0
-            created_ms = _number(entry[b"timestamp-created"])
-            entry[b"entry-id"] = integer(created_ms * 1000 + _number(entry[b"entry-id"]) % 1000)
+            created_ms = number_in(entry[b"timestamp-created"])
+            entry[b"entry-id"] = integer(created_ms * 1000 + number_in(entry[b"entry-id"]) % 1000)
     return array([_map(survey.encoder, entry) for entry in entries[: _count(argv)]])
 
 
@@ -84,26 +80,22 @@ async def _denials(survey: Survey, argv: list[bytes]) -> bytes:
 async def _latest_spikes(survey: Survey, argv: list[bytes]) -> bytes:
     events = defaultdict(list)
     for name, *numbers in map(elements, await _entries(survey, argv)):
-        events[name].append(list(map(_number, numbers)))
-    return array(
-        [
-            array([name, *map(integer, max(rows)[:2]), integer(max(row[2] for row in rows))])
-            for name, rows in events.items()
-        ]
-    )
+        events[name].append(list(map(number_in, numbers)))
+    latest = {name: [*max(rows)[:2], max(row[2] for row in rows)] for name, rows in events.items()}
+    return array([array([name, *map(integer, numbers)]) for name, numbers in latest.items()])
 
 
 @surveys(b"LATENCY|HISTORY")
 async def _spikes(survey: Survey, argv: list[bytes]) -> bytes:
     event = LatencyEvent()
-    for spike in sorted(list(map(_number, elements(each))) for each in await _entries(survey, argv)):
+    for spike in sorted(list(map(number_in, elements(each))) for each in await _entries(survey, argv)):
         event.add(*spike)
     return array([array(list(map(integer, spike))) for spike in event.spikes])
 
 
 @surveys(b"LATENCY|RESET")
 async def _forget_spikes(survey: Survey, argv: list[bytes]) -> bytes:
-    return max(await survey.ask_everyone(argv), key=_number)
+    return max(await survey.ask_everyone(argv), key=number_in)
 
 
 @gathers(b"LATENCY|HISTOGRAM")
@@ -111,7 +103,7 @@ async def _histograms(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     calls: dict[bytes, Counter[int]] = defaultdict(Counter)  # by command and bucket
     for reply in await cluster.ask_shards(argv):
         for name, about in _fields(reply).items():
-            numbers, before = list(map(_number, elements(_fields(about)[b"histogram_usec"]))), 0
+            numbers, before = list(map(number_in, elements(_fields(about)[b"histogram_usec"]))), 0
             for bucket, count in zip(numbers[::2], numbers[1::2], strict=True):
                 calls[name][bucket] += count - before
                 before = count
@@ -144,7 +136,7 @@ async def _memory(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     total = _added(encoder, await cluster.ask_shards(argv))
 
     def ratio(part: bytes, whole: bytes) -> float:
-        return _number(total[part]) / _number(total[whole]) if _number(total[whole]) else 0.0
+        return number_in(total[part]) / number_in(total[whole]) if number_in(total[whole]) else 0.0
 
     total[b"keys.bytes-per-key"] = integer(int(ratio(b"total.allocated", b"keys.count")))
     total[b"dataset.percentage"] = encoder.double(100 * ratio(b"dataset.bytes", b"total.allocated"))
@@ -162,16 +154,14 @@ def _added(encoder: Encoder, maps: list[bytes]) -> dict[bytes, bytes]:
 
     def add(frames: list[bytes]) -> bytes:
         if frames[0].startswith(b":"):
-            return integer(sum(map(_number, frames)))
+            return integer(sum(map(number_in, frames)))
         is_map = frames[0].startswith((b"*", b"%"))
         return _map(encoder, _added(encoder, frames)) if is_map else max(frames, key=_double)
 
     return {name: add(frames) for name, frames in columns.items()}
 
 
-@gathers(b"LASTSAVE")
-async def _oldest_save(cluster: ClusterClient, argv: list[bytes]) -> bytes:
-    return least_of(await cluster.ask_shards(argv))
+gathers(b"LASTSAVE")(ClusterClient.least_of_shards)
 
 
 @gathers(b"ROLE")

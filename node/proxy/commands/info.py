@@ -14,6 +14,7 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from gossip.member import Member
+from node.base.eager import in_trio
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
 from node.cluster.endpoints import audience
@@ -64,6 +65,7 @@ def _serve(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
 
 
 async def _queue(session: Session, work: Work, argv: list[bytes]) -> bytes:
+    await in_trio()  # the request that is retried has yet to return
     request = [argv[0], *(argv[1:] or [b"default"]), GATHERED, text(await work())]
     if session.client.is_connected:
         session.server.clients.retry_as(session.client, request)

@@ -28,9 +28,10 @@ _ORDER_BITS, _INSIDE_BITS = 24, 21  # of a table's cursor: which bucket, and whe
 _ROOM = 10**14 // SLOT_COUNT // (_ORDER_BITS + 1)  # for the index and the checksum
 _CURSOR = re.compile(rb"(0|[a-z]{6})-\{\w+\}-(\d+)")
 _FIRST_COUNT, _COUNT_FACTOR = 100, 4  # for finishing a bucket
-_DEFAULT_COUNT = 10
+_DEFAULT_COUNT, _RECENT_MAX = 10, 256
 _RANGES_MAX = 32  # for one SCAN
 _NEEDS_SHOAL = b"-ERR SCAN on a proxy port needs Shoal on every primary\r\n"
+_recent: dict[bytes, bytes] = {}  # the cursors that were given out, which spare asking for the mark
 
 
 @gathers(b"SCAN")
@@ -38,7 +39,8 @@ async def scan(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     if not argv[1].isdigit() or len(argv[1]) > 20 or int(argv[1]) >= 1 << 64:
         return b"-ERR invalid cursor\r\n"
     options, count = argv[2:], _FIRST_COUNT
-    cursor, keys = await _step(cluster, await _as_text(cluster, int(argv[1])), options)
+    start = _recent.pop(argv[1], None) or await _as_text(cluster, int(argv[1]))
+    cursor, keys = await _step(cluster, start, options)
     wanted = _count_in(options)
     for _ in range(_RANGES_MAX - 1):
         if not cursor.startswith(b"0-") or len(keys) >= wanted:  # a mark means that COUNT has ended the step
@@ -52,7 +54,10 @@ async def scan(cluster: ClusterClient, argv: list[bytes]) -> bytes:
             return _NEEDS_SHOAL
         order, inside = divmod(int(found[2]) // SLOT_COUNT, 1 << _INSIDE_BITS)
         if not inside:
-            return array([bulk(b"%d" % _as_number(key_slot(cursor), found[1], order)), array(keys)])
+            if len(_recent) >= _RECENT_MAX:
+                _recent.clear()
+            _recent[number := b"%d" % _as_number(key_slot(cursor), found[1], order)] = cursor
+            return array([bulk(number), array(keys)])
         cursor, more = await _step(cluster, cursor, [*options, b"COUNT", b"%d" % count])
         keys += more
         count *= _COUNT_FACTOR

@@ -6,10 +6,11 @@ from functools import partial
 
 import trio
 
+from node.base.eager import in_trio
 from node.base.errors import CommandError
 from node.proxy.commands.sweep import change_every_shard
 from node.proxy.peers.retries import SlotRequest
-from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError, least_of
+from node.proxy.sessions.gathering import ClusterClient, Gather, PartFailedError
 from node.proxy.sessions.handlers import gathers, serves
 from node.proxy.sessions.session import Plan, Session
 from node.registry.command import Command
@@ -26,7 +27,15 @@ async def _tell_slotless(cluster: ClusterClient, argv: list[bytes], *, with_repl
     return await cluster.sender.try_all(cluster.pool, others, command(argv), SLOTLESS_TIMEOUT_S)
 
 
-@gathers(b"SCRIPT|LOAD")
+@serves(b"SCRIPT|LOAD")
+def _load(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
+    """Clients load their scripts again on each connection. A Shoal node that has lost one fetches it."""
+    script, members = session.server.scripts.by_text.get(argv[2]), session.server.state.members.values()
+    if script is not None and script.is_kept and script.is_shared and all(each.run != 0 for each in members):
+        return None, True
+    return partial(session.gather, _load_script, cmd, argv), False
+
+
 async def _load_script(cluster: ClusterClient, argv: list[bytes]) -> bytes:
     """A script more changes no transaction's outcome, so this needs no fences."""
     replies = await cluster.ask_shards(argv)
@@ -46,16 +55,10 @@ def _exists(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
     """A Shoal node fetches a script that any other has. So among them, this node answers for all."""
     if all(each.run != 0 for each in session.server.state.slot_owners()):
         return None, True
-    return partial(session.gather, _exists_on_every_shard, cmd, argv), False
+    return partial(session.gather, ClusterClient.least_of_shards, cmd, argv), False
 
 
-async def _exists_on_every_shard(cluster: ClusterClient, argv: list[bytes]) -> bytes:
-    return least_of(await cluster.ask_shards(argv))
-
-
-@gathers(b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP")
-async def _at_first_shard(cluster: ClusterClient, argv: list[bytes]) -> bytes:
-    return (await cluster.ask_slots({0: argv}))[0]
+gathers(b"SCRIPT|SHOW", b"FUNCTION|LIST", b"FUNCTION|DUMP")(ClusterClient.ask_first_shard)
 
 
 @gathers(b"FUNCTION|LOAD")
@@ -74,7 +77,7 @@ async def _add_libraries(cluster: ClusterClient, argv: list[bytes], replacing: l
 
     One shard decides whether the request succeeds, so that of two clients only one adds a library.
     """
-    reply = await _at_first_shard(cluster, argv)
+    reply = await cluster.ask_first_shard(argv)
     try:
         await change_every_shard(cluster, replacing)
     except PartFailedError as failed:
@@ -132,6 +135,7 @@ def _despite_busy_node(gather: Gather, session: Session, cmd: Command, argv: lis
 
     async def ask_others() -> bytes:
         try:
+            await in_trio()
             with scope:
                 await trio.lowlevel.checkpoint_if_cancelled()
                 return await session.gather(gather, cmd, argv)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node.base.eager import in_trio
 from node.base.errors import CommandError
 from node.config.redis_modules import from_older_form
 from node.config.table import FT_CONFIG_NAMES
@@ -13,6 +14,7 @@ from node.shared_settings.edits import Edit
 
 async def _change(survey: Survey, edit: Edit, for_others: list[bytes] | None = None) -> bytes:
     """The members that cannot share it get the request `for_others`. Without one, they prevent the change."""
+    await in_trio()
     result = await survey.deps.settings.change(survey.client, edit, needs_all=for_others is None)
     if for_others is not None:
         replies_of(await survey.ask(result.left_out, sending(for_others), is_brief=True))

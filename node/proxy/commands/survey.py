@@ -72,14 +72,11 @@ class Survey:
             member = nodes[link.node]
             return NodeReply(member, link.is_native, (yield from ask(member, link)))
 
-        timeouts_s = {
-            node: TIMEOUT_S if not is_brief else SILENT_TIMEOUT_S if node in doubted else BRIEF_TIMEOUT_S
-            for node in nodes
-        }
+        groups = [(nodes.keys() - doubted, BRIEF_TIMEOUT_S), (doubted, SILENT_TIMEOUT_S)]
         results: dict[Address, NodeReply | NoLinkError] = {}
-        for timeout_s in set(timeouts_s.values()):
-            asked = [node for node in nodes if timeouts_s[node] == timeout_s]
-            results |= await exchange_with(asked, self.cluster.pool, self.client, begin, timeout_s)
+        for asked, timeout_s in groups if is_brief else [(set(nodes), TIMEOUT_S)]:
+            if asked:
+                results |= await exchange_with(asked, self.cluster.pool, self.client, begin, timeout_s)
         answers: list[NodeReply] = []
         for node, member in nodes.items():
             if (result := results.get(node)) is None:

@@ -29,7 +29,7 @@ import trio
 from gossip.slots import SlotSet
 from node.observe.python_heap import exempted
 from node.proxy.forwarding.frames import elements, text
-from node.proxy.peers.exchanges import Exchange
+from node.proxy.peers.exchanges import Exchange, reply_to
 from node.proxy.peers.pool import NoLinkError, PoolLink
 from node.proxy.peers.refusals import refusal_in
 from node.proxy.peers.retries import UNKNOWN
@@ -124,19 +124,16 @@ class Sweep:
     async def _find_holders(self) -> None:
         """No owner names a primary that imports from Redis, or whose import has been given up."""
         cluster, encode = self._cluster, self._requests.encode
-        self._holders = set()
 
-        async def ask(node: Address) -> None:
-            for request in (encode(b"_COVERAGE", b"KEYS"), encode(b"INFO", b"keyspace")):
-                reply = b"".join(await cluster.sender.try_all(cluster.pool, [node], request))
-                if not reply.startswith(b"-ERR"):
-                    break
-            if reply == ONE or b":keys=" in reply:
-                self._holders.add(node)
+        def ask(_link: PoolLink) -> Exchange[bool]:
+            if (reply := (yield from reply_to(encode(b"_COVERAGE", b"KEYS")))).startswith(b"-ERR"):
+                reply = yield from reply_to(encode(b"INFO", b"keyspace"))
+            return reply == ONE or b":keys=" in reply
 
-        async with trio.open_nursery() as nursery:
-            for node in cluster.topology.others(with_replicas=False):
-                nursery.start_soon(ask, node)
+        results = await cluster.sender.exchange(
+            cluster.pool, cluster.topology.others(with_replicas=False), ask
+        )
+        self._holders = {node for node, has_keys in results.items() if has_keys is True}
 
     def _find_moves(self, answers: dict[Address, Answer]) -> dict[Address, set[bytes]]:
         """The slots that leave or reach each node key by key. Raises if this attempt cannot cover them."""
@@ -180,22 +177,19 @@ class Sweep:
 
     def _fence(self, link: PoolLink) -> Exchange[None]:
         if link.is_native:
-            self._fenced[link], steps = b"", [b"FENCE"]
+            self._fenced[link], steps = b"", [self._requests.fence]
             if self._uses_keys:
-                steps.append(b"DRAIN" if self._expects_moves else b"ARRIVALS")
-            replies = yield from self._call([self._encode_step(step) for step in steps])
-            if b"ARRIVALS" in steps:
+                steps.append(self._requests.drain if self._expects_moves else self._requests.arrivals)
+            replies = yield from self._call(steps)
+            if self._uses_keys and not self._expects_moves:
                 self._fenced[link] = replies[-1]
-
-    def _encode_step(self, step: bytes) -> bytes:
-        return self._requests.encode(b"_RESERVE", step, b"%d" % self._requests.usual_patience_ms())
 
     def _survey(self, link: PoolLink) -> Exchange[Answer]:
         """Asks for the node's slots, and seals its fence if it has one."""
         if not link.is_native:
             return Answer(OK, self._slots_of(link.node), {}, None, array([]))
-        seal = [self._encode_step(b"SEAL")] if self._is_fenced(link) and self._uses_keys else []
-        coverage, *held = yield from self._call([self._requests.encode(b"_COVERAGE"), *seal])
+        seal = [self._requests.seal] if self._is_fenced(link) and self._uses_keys else []
+        coverage, *held = yield from self._call([self._requests.coverage, *seal])
         if held not in ([], [ONE]):
             raise NoLinkError  # the fence has expired
         return _parse_answer(OK, coverage, coverage)
@@ -203,14 +197,16 @@ class Sweep:
     def _run_at(
         self, moves: dict[Address, set[bytes]], link: PoolLink, *, is_change: bool
     ) -> Exchange[Answer]:
-        requests, assumed = [self._request], self._slots_of(link.node)
         if link.is_native:
-            options = [b"DIGESTS", *moves.get(link.node, ())] if self._with_digests else []
-            encode = self._requests.encode
-            requests = [encode(b"_COVERAGE"), self._request, encode(b"_COVERAGE", *options)]
+            before = after = self._requests.coverage
+            if self._with_digests and moves:
+                after = self._requests.encode(b"_COVERAGE", b"DIGESTS", *moves.get(link.node, ()))
+            requests = [before, self._request, after]
+        else:
+            requests, assumed = [self._request], self._slots_of(link.node)
         is_fenced = self._is_fenced(link)
         if arrivals := self._fenced.pop(link, b""):
-            requests.append(self._encode_step(b"ARRIVALS"))
+            requests.append(self._requests.arrivals)
         if is_fenced:
             requests.append(self._requests.unfence)
         replies = yield from self._call(requests, is_write=self._cluster.is_write)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from gossip.member import Member
+from node.base.eager import in_trio
 from node.base.errors import CommandError
 from node.dispatch.tracking import NO_TARGET, parse_options
 from node.proxy.commands.survey import Survey, call, name_of, replies_of, work_of
@@ -29,6 +30,7 @@ def _tracking(session: Session, cmd: Command, argv: list[bytes]) -> Plan:
 
 
 async def _redirect(session: Session, target_id: int, survey: Survey, argv: list[bytes]) -> bytes:
+    await in_trio()
     client = session.client
     redirection = Redirection(client, session.deps.links, survey.deps.invalidation, session.drain)
     survey.cluster = survey.cluster._replace(pool=redirection.pool)

@@ -13,6 +13,7 @@ from functools import partial
 
 import trio
 
+from node.base.eager import Wakeup, in_trio
 from node.client.client import Client
 from node.proxy.peers.pool import LinkPool, NoLinkError, PoolLink
 from node.proxy.peers.topology import Address
@@ -36,7 +37,7 @@ async def exchange_with[T](
 ) -> dict[Address, T | NoLinkError]:
     """The result of each node's exchange, or its failure. Those that are late are left out."""
     links = {node: pool.link_if_ready(node, client) for node in nodes}
-    exchanges = _Exchanges[T](len(links))
+    exchanges: _Exchanges[T] = _Exchanges(len(links))
 
     async def connect(node: Address) -> None:
         try:
@@ -48,14 +49,17 @@ async def exchange_with[T](
 
     for link in filter(None, links.values()):
         exchanges.advance(link, begin(link))
-    with trio.move_on_after(timeout_s):
-        if unready := [node for node, link in links.items() if link is None]:
+    until_s = trio.current_time() + timeout_s
+    if unready := [node for node, link in links.items() if link is None]:
+        await in_trio()
+        with trio.move_on_at(until_s):
             async with trio.open_nursery() as nursery:
                 for node in unready:
                     nursery.start_soon(connect, node)
-        while len(exchanges.results) < len(links):
-            await exchanges.all_answered.wait()
-            exchanges.resume()
+    while len(exchanges.results) < len(links) and trio.current_time() < until_s:
+        exchanges.all_answered.until_s = until_s
+        await exchanges.all_answered.wait()
+        exchanges.resume()
     exchanges.resume()
     return exchanges.results
 
@@ -65,7 +69,7 @@ class _Exchanges[T]:
         self._count = count
         self._answered: list[tuple[PoolLink, Exchange[T], list[bytes] | None]] = []
         self.results: dict[Address, T | NoLinkError] = {}
-        self.all_answered = trio.Event()
+        self.all_answered = Wakeup()
 
     def advance(self, link: PoolLink, exchange: Exchange[T], replies: list[bytes] | None = None) -> None:
         try:
@@ -83,14 +87,14 @@ class _Exchanges[T]:
 
     def _take(self, link: PoolLink, exchange: Exchange[T], replies: list[bytes] | None) -> None:
         self._answered.append((link, exchange, replies))
-        self._wake_if_answered()
+        self._wake_if_answered(at_once=not link.closing)
 
-    def _wake_if_answered(self) -> None:
+    def _wake_if_answered(self, *, at_once: bool = False) -> None:
         if len(self.results) + len(self._answered) == self._count:
-            self.all_answered.set()
+            self.all_answered.set(at_once=at_once)
 
     def resume(self) -> None:
         if self._answered:
-            answered, self._answered, self.all_answered = self._answered, [], trio.Event()
+            answered, self._answered, self.all_answered = self._answered, [], Wakeup()
             for each in answered:
                 self.advance(*each)

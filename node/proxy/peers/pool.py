@@ -18,6 +18,7 @@ import trio
 
 from gossip.member import Member
 from node.acl.user import DEFAULT
+from node.base.eager import Wakeup, in_trio
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.cluster.proofs import Call, UnprovenError
@@ -63,7 +64,7 @@ class NoLinkError(Exception):
 
 class PoolLink(Link):
     pool: LinkPool
-    _awaited: trio.Event | None = None
+    _awaited: Wakeup | None = None
 
     def request(self, requests: bytes, reply_count: int, take: Callable[[list[bytes] | None], None]) -> None:
         """Like `ask`, also on a link that is closing."""
@@ -74,11 +75,11 @@ class PoolLink(Link):
 
     async def call(self, requests: bytes, reply_count: int) -> list[bytes] | None:
         """Sends requests and returns their replies; None if the link is lost before the last one."""
-        answered, outcome = trio.Event(), []
+        answered, outcome = Wakeup(), []
 
         def take(replies: list[bytes] | None) -> None:
             outcome.append(replies)
-            answered.set()
+            answered.set(at_once=not self.closing)
 
         self.request(requests, reply_count, take)
         self._awaited = answered
@@ -91,7 +92,7 @@ class PoolLink(Link):
     @property
     def has_unclaimed_reply(self) -> bool:
         """Whether the last `call` has been answered, but has yet to return."""
-        return self._awaited is not None and self._awaited.is_set()
+        return self._awaited is not None and self._awaited.is_set
 
     def hang_up(self) -> None:
         """Makes the other node end a blocking command. A reply that is already on its way still arrives."""
@@ -317,6 +318,8 @@ class LinkPool(ReadyLinks):
 
         Raises NoLinkError. Callers that come while a link is being opened share the outcome.
         """
+        if self._ready_to(node, client) is None:
+            await in_trio()
         while (link := self._ready_to(node, client)) is None:
             if self.is_closed:
                 raise NoLinkError

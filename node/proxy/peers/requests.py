@@ -34,6 +34,7 @@ class InternalRequests(EncodedRequests):
         self.reserve = self.name(b"_RESERVE")
         self.part = table.current_name(b"_PART")
         self.unfence = self.encode(b"_RESERVE", b"UNFENCE", b"0")
+        self.coverage = self.encode(b"_COVERAGE")
         self.release = self.encode(b"_RESERVE", b"SLOTS", b"0")
         self.can_reserve = all(
             map(table.current_name, (b"MULTI", b"EXEC", b"DISCARD", b"_MULTI", b"_RESERVE"))
@@ -48,6 +49,10 @@ class InternalRequests(EncodedRequests):
 
     def _follow_timeout(self, timeout_ms: int) -> None:
         self.timeout_ms = timeout_ms
+        lease = b"%d" % self.usual_patience_ms()
+        self.fence, self.drain, self.seal, self.arrivals = (
+            self.encode(b"_RESERVE", step, lease) for step in (b"FENCE", b"DRAIN", b"SEAL", b"ARRIVALS")
+        )
 
     def prepare(self, lease_ms: int, client_id: int, shards: bytes) -> bytes:
         """The request that prepares each part of a new transaction."""

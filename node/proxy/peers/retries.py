@@ -7,19 +7,20 @@ otherwise waits for the cluster to change, for at most `cluster-proxy-timeout`.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import trio
 
+from node.base.eager import in_trio
 from node.client.client import Client
 from node.config import table as directives
 from node.config.config import Config
 from node.observe.python_heap import exempted
 from node.proxy.peers.exchanges import Exchange, exchange_with, reply_to
 from node.proxy.peers.pool import LinkPool, NoLinkError, PoolLink
-from node.proxy.peers.refusals import Refusal, outcome, refusal_among
+from node.proxy.peers.refusals import Refusal, outcome, refusal_among, refusal_in
 from node.proxy.peers.topology import Address, Topology
 
 UNKNOWN = (
@@ -81,23 +82,17 @@ class RetryingSender:
         retry_budget, redirects = self.retry_budget(), 0
         while True:
             named = self._named_by(refusal, slot_request)
-            node, asks = (
-                named or self._topology.owner(slot_request.slot),
-                bool(named and refusal and refusal.asks),
-            )
+            node = named or self._topology.owner(slot_request.slot)
+            asks = bool(named and refusal and refusal.asks)
             link, refusal = await self.reach(pool, node, retry_budget), None
             if isinstance(link, bytes):
                 return SlotReply(link)
             if link is not None:
-                if asks and slot_request.request.startswith(
-                    pool.requests.untracked
-                ):  # each would cancel the other
-                    request = slot_request.request.removeprefix(pool.requests.untracked)
-                    slot_request = slot_request._replace(
-                        request=request, reply_count=slot_request.reply_count - 1
-                    )
-                request = exempted(pool.requests.asking * asks + slot_request.request)
-                replies = await link.call(request, asks + slot_request.reply_count)
+                request, count = slot_request.request, slot_request.reply_count
+                if asks and request.startswith(pool.requests.untracked):  # each would cancel the other
+                    request, count = request.removeprefix(pool.requests.untracked), count - 1
+                    slot_request = slot_request._replace(request=request, reply_count=count)
+                replies = await link.call(exempted(pool.requests.asking * asks + request), asks + count)
                 if replies is None and slot_request.is_write:
                     return SlotReply(UNKNOWN)
                 refusal = None if replies is None else refusal_among(replies, slot_request.slot)
@@ -124,13 +119,12 @@ class RetryingSender:
         if retry_budget.left_s <= 0 or pool.is_closed or self.is_stopped:
             self._gave_up_s = began_s
             return False
+        await in_trio()
         with trio.move_on_after(min(retry_budget.pause_s, retry_budget.left_s)):
             await retry_budget.changed.wait()
         retry_budget.left_s -= max(trio.current_time() - began_s, PAUSE_S_MIN)
-        retry_budget.pause_s, retry_budget.changed = (
-            min(2 * retry_budget.pause_s, PAUSE_S_MAX),
-            self._topology.changed,
-        )
+        retry_budget.pause_s = min(2 * retry_budget.pause_s, PAUSE_S_MAX)
+        retry_budget.changed = self._topology.changed
         return True
 
     def _named_by(self, refusal: Refusal | None, slot_request: SlotRequest) -> Address | None:
@@ -160,19 +154,24 @@ class RetryingSender:
             self._client.close_after_reply()
         return reply
 
-    async def deliver_all(self, pool: LinkPool, slot_requests: Sequence[SlotRequest]) -> list[bytes]:
-        """Delivers them side by side; returns their replies."""
-        if len(slot_requests) == 1:
-            return [(await self.deliver(pool, slot_requests[0])).reply]
-        replies = [b""] * len(slot_requests)
+    async def deliver_all(self, pool: LinkPool, slots: Sequence[int], request: bytes) -> list[bytes]:
+        """Delivers a read to the owners of these slots side by side; returns their replies."""
+        replies = {}
+        owners = {node: slot for slot in slots if (node := self._topology.owner(slot))}
+        if sum(pool.link_if_ready(node, self._client) is not None for node in owners) == len(slots):
+            for node, reply in (await self.exchange(pool, owners, lambda _link: reply_to(request))).items():
+                if isinstance(reply, bytes) and not refusal_in(reply, owners[node]):
+                    replies[owners[node]] = reply
 
-        async def deliver_one(at: int) -> None:
-            replies[at] = (await self.deliver(pool, slot_requests[at])).reply
+        async def deliver_one(slot: int) -> None:
+            replies[slot] = (await self.deliver(pool, SlotRequest(slot, request))).reply
 
-        async with trio.open_nursery() as nursery:
-            for at in range(len(slot_requests)):
-                nursery.start_soon(deliver_one, at)
-        return replies
+        if len(replies) < len(slots):
+            await in_trio()
+            async with trio.open_nursery() as nursery:
+                for slot in set(slots) - replies.keys():
+                    nursery.start_soon(deliver_one, slot)
+        return [replies[slot] for slot in slots]
 
     async def try_all(
         self, pool: LinkPool, nodes: Sequence[Address], request: bytes, timeout_s: float = math.inf
@@ -183,7 +182,7 @@ class RetryingSender:
         return [reply for reply in replies if reply is not None]
 
     async def exchange[T](
-        self, pool: LinkPool, nodes: Sequence[Address], begin: Callable[[PoolLink], Exchange[T]]
+        self, pool: LinkPool, nodes: Collection[Address], begin: Callable[[PoolLink], Exchange[T]]
     ) -> dict[Address, T | NoLinkError]:
         """Like `exchange_with`, for a request that is repeated if a node cannot be reached."""
         if self.is_stopped:
@@ -196,9 +195,5 @@ class RetryingSender:
 
 
 def not_served(slot: int, refusal: Refusal | None) -> bytes:
-    why = (
-        b"no node that serves it can be reached"
-        if refusal is None
-        else b"its node says: " + refusal.reply[1:-2]
-    )
+    why = b"its node says: " + refusal.reply[1:-2] if refusal else b"no node that serves it can be reached"
     return b"-CLUSTERDOWN The request for slot %d was not executed; %b\r\n" % (slot, why)

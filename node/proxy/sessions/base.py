@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from gossip.state import ClusterState
+from node.base.eager import EagerTasks
 from node.base.timers import Timers
 from node.client.registry import Clients
 from node.config.config import Config
@@ -21,6 +22,7 @@ from node.proxy.sessions.redirection import Redirection
 from node.proxy.sessions.topology_watchers import TopologyWatchers
 from node.proxy.shared_info import InfoCache
 from node.proxy.shared_state import SharedState
+from node.scripting.scripts import ScriptCache
 from node.scripting.supervision import ScriptSupervisor
 from node.shared_settings.service import SharedSettings
 
@@ -31,6 +33,7 @@ class SessionDeps(NamedTuple):
     timers: Timers
     links: LinkManager
     start: Callable[[Callable[[], Awaitable[None]]], None]  # a task
+    tasks: EagerTasks
     watchers: TopologyWatchers
     lineages: Lineages
 
@@ -46,6 +49,7 @@ class ServerDeps:
     shared: SharedState
     settings: SharedSettings
     runs: ScriptSupervisor
+    scripts: ScriptCache
     invalidation: Invalidation
     silent_until_s: dict[str, float] = field(default_factory=dict)  # by node ID
     bare_info: InfoCache = field(default_factory=InfoCache)  # for INFO without arguments

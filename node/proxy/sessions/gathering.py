@@ -5,7 +5,7 @@ None of them is atomic. If a part fails, its error is the reply.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
 import trio
@@ -34,16 +34,18 @@ class ClusterClient(NamedTuple):
     has_transactions: bool = False  # across shards
     note_slotless: Callable[[Member], None] | None = None  # for WAIT, if the request writes
 
-    async def ask_slots(self, requests: dict[int, list[bytes]]) -> list[bytes]:
-        """Sends each request to the owner of its slot. Raises PartFailedError."""
-        slot_requests = [
-            SlotRequest(slot, exempted(command(argv)), self.is_write) for slot, argv in requests.items()
-        ]
-        return checked(await self.sender.deliver_all(self.pool, slot_requests))
+    async def ask_first_shard(self, argv: list[bytes]) -> bytes:
+        """Raises PartFailedError."""
+        receipt = await self.sender.deliver(self.pool, SlotRequest(0, exempted(command(argv)), self.is_write))
+        return checked([receipt.reply])[0]
 
-    async def ask_shards(self, argv: list[bytes]) -> list[bytes]:
-        """Sends a request to every shard. Raises PartFailedError."""
-        return await self.ask_slots(dict.fromkeys(self.topology.shard_slots() or [0], argv))
+    async def ask_shards(self, argv: list[bytes], slots: Sequence[int] = ()) -> list[bytes]:
+        """Sends a read to the owners of these slots, or to every shard. Raises PartFailedError."""
+        slots = slots or self.topology.shard_slots() or [0]
+        return checked(await self.sender.deliver_all(self.pool, slots, exempted(command(argv))))
+
+    async def least_of_shards(self, argv: list[bytes]) -> bytes:
+        return least_of(await self.ask_shards(argv))
 
     async def try_everyone(self, argv: list[bytes]) -> list[bytes]:
         """The replies of all nodes that are not known to be down. Raises PartFailedError."""
@@ -79,7 +81,7 @@ def checked(replies: list[bytes]) -> list[bytes]:
     return replies
 
 
-def _number(reply: bytes) -> int:
+def number_in(reply: bytes) -> int:
     return int(reply[1:])
 
 
@@ -99,5 +101,5 @@ def union_of(replies: list[bytes]) -> bytes:
 def least_of(replies: list[bytes]) -> bytes:
     """Returns the minimum of integer replies, element by element if they are arrays."""
     if replies[0].startswith(b":"):
-        return min(replies, key=_number)
-    return array([min(numbers, key=_number) for numbers in zip(*map(elements, replies), strict=True)])
+        return min(replies, key=number_in)
+    return array([min(numbers, key=number_in) for numbers in zip(*map(elements, replies), strict=True)])

@@ -12,6 +12,7 @@ import trio
 
 from gossip.member import NO_SLOTS, Member
 from gossip.slots import SlotSet
+from node.base.eager import in_trio
 from node.proxy.forwarding.frames import elements
 from node.proxy.forwarding.routing import WrittenSlots
 from node.proxy.sessions.gathering import ClusterClient, PartFailedError, checked, least_of
@@ -73,6 +74,7 @@ class PendingWrites(WrittenSlots):
 
         Without any write, the shards of the client's database count. `db_slot` is negative if it is sharded.
         """
+        await in_trio()
         self._lineages.refresh()
         if not (self._may_be_lost or (self._has_failed and not self._slots())):
             self._has_failed = False
@@ -95,8 +97,7 @@ class PendingWrites(WrittenSlots):
         while True:
             self._has_moved = False
             slots = cluster.topology.shard_slots_among(self._slots() | self._earlier)
-            slots = slots or ([db_slot] if db_slot >= 0 else cluster.topology.shard_slots() or [0])
-            replies = await cluster.ask_slots(dict.fromkeys(slots, argv))
+            replies = await cluster.ask_shards(argv, slots or ([db_slot] if db_slot >= 0 else []))
             reply = least_of(replies + await self._ask_importers(cluster, argv))
             if not await self._have_survived(patience_s):
                 return None

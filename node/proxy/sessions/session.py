@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import cached_property, partial
 from operator import attrgetter
 
+from node.base.eager import in_trio
 from node.base.errors import CommandError
 from node.client.table import INTERNAL_ERROR
 from node.proxy.forwarding.link import Forwarded
@@ -38,6 +39,7 @@ Serve = Callable[["Session", Command, list[bytes]], Plan]
 HANDLERS: dict[bytes, Serve] = {}  # filled by handlers.py
 IN_TRANSACTION: set[bytes] = set()  # the commands whose handlers also get requests that are to be queued
 SPLIT = (Route.SPLIT_VALUES, Route.SPLIT_COUNTS, Route.SPLIT_PAIRS)
+_EAGER_BYTES_MAX = 1 << 16  # of unsent replies; beyond that, each is checked against the client's limits
 LEAVING = "the node has left the proxy port"
 _OVERTAKEN = b"-TRYAGAIN The request was not executed, and a later one for its key already has been\r\n"
 
@@ -100,7 +102,7 @@ class Session(BaseSession):
 
     def start(self, work: Work, place: Place) -> None:
         self.place = place
-        self.deps.start(partial(self._fill, place, work))
+        self.deps.tasks.run(self._fill(place, work), at_once=self.client.output_bytes() < _EAGER_BYTES_MAX)
 
     async def _fill(self, place: Place, work: Work) -> None:
         reply = INTERNAL_ERROR
@@ -183,7 +185,8 @@ class Session(BaseSession):
         self.is_stale = True
         if cmd.route in (Route.ONE_NODE, Route.CLUSTER_ONLY):
             raise errors.refused(cmd)
-        has_handler, keys = cmd.route == Route.SESSION, _keys_of(cmd, argv)
+        has_handler = cmd.route == Route.SESSION
+        keys = [] if has_handler else _keys_of(cmd, argv)
         is_queued = self.client.in_transaction and cmd.is_queued and cmd.name not in IN_TRANSACTION
         if is_queued and (cmd.route >= Route.SESSION or len(keys) < 2):
             raise errors.refused_in_transaction(cmd)
@@ -205,6 +208,7 @@ class Session(BaseSession):
 
     async def apply_tracking(self) -> bytes:
         """Brings the links in line with a change of the client's tracking."""
+        await in_trio()  # the command runs first
         if self.client.tracked is None or not self.client.tracked.redirect_id:
             self.redirect(None)
         self.choose_pool()
@@ -214,20 +218,11 @@ class Session(BaseSession):
 
     async def gather(self, gather: Gather, cmd: Command, argv: list[bytes]) -> bytes:
         """Runs `gather` with this client's links."""
-        pool = self._pool()
+        pool, topology, encoder = self._pool(), self.deps.links.topology, self.client.reply
+        note = self.written.add_slotless if cmd.is_write else None
+        cluster = ClusterClient(self.sender, pool, topology, encoder, cmd.is_write, self.spans_slots(), note)
         try:
-            return await gather(
-                ClusterClient(
-                    self.sender,
-                    pool,
-                    self.deps.links.topology,
-                    self.client.reply,
-                    cmd.is_write,
-                    self.spans_slots(),
-                    self.written.add_slotless if cmd.is_write else None,
-                ),
-                argv,
-            )
+            return await gather(cluster, argv)
         except PartFailedError as error:
             return error.reply
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from hashlib import sha1
 from itertools import count
 
@@ -58,6 +59,22 @@ def test_an_unknown_script_is_fetched(cluster, at):
     assert client.ask("SCRIPT", "EXISTS", known_to_one_node(), "0" * 40, "short") == [1, 0, 0]
     assert client.ask("SCRIPT", "SHOW", known_to_one_node()).startswith(b"return 1")
     assert cluster.admins[1].ask("EVALSHA", known_to_one_node(), 1, "c").startswith("-NOSCRIPT")
+
+
+def test_a_script_is_loaded_everywhere_only_once(cluster, at):
+    client, (text, sha) = cluster.connect(at), new_script()
+
+    def loads():
+        stats = [node.ask("INFO", "commandstats") for node in cluster.admins]
+        return [re.findall(rb"script\|load:calls=(\d+)", each) for each in stats]
+
+    for _ in range(2):
+        assert sha.encode() in client.call("SCRIPT", "LOAD", text)
+        assert all(node.ask("SCRIPT", "EXISTS", sha) == [1] for node in cluster.admins)
+        before = loads()
+        assert sha.encode() in client.call("SCRIPT", "LOAD", text)
+        assert [number for number, each in enumerate(loads()) if each != before[number]] == [at]
+        client.call("SCRIPT", "FLUSH")
 
 
 def test_a_script_that_does_not_compile_is_not_cached(cluster, at):
