@@ -7,7 +7,7 @@ Source: https://redis.io/commands/?group=cluster
 from __future__ import annotations
 
 from gossip.admin_options import FailoverMode
-from gossip.slots import SLOT_COUNT
+from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError
 from node.base.faults import FOR_MS_MAX, Faults
 from node.base.integers import parse_integer
@@ -148,12 +148,14 @@ def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes])
     complexity="O(N), N: nodes",
     needs=(ClusterAccess, Search), route=Route.CLUSTER_ONLY,
 )  # fmt: skip
-def reset(access: ClusterAccess, search: Search, _client: Client, argv: list[bytes]) -> bytes:
+def reset(access: ClusterAccess, search: Search, client: Client, argv: list[bytes]) -> bytes | Block:
     """Makes this node forget its cluster, and with HARD its ID and epochs."""
     cluster = access.cluster
     wanted = argv[2].upper() if len(argv) > 2 else b"SOFT"
     if len(argv) > 3 or wanted not in (b"HARD", b"SOFT"):
         raise CommandError(SYNTAX)
+    if held := access.migrations.transactions.hold_reset(client):
+        return held
     cluster.order(lambda core, now_ms: core.reset(now_ms, hard=wanted == b"HARD"))
     access.config.store(CLUSTER_LAST_BACKUP, ())
     access.config.store(CLUSTER_ARCHIVED_UNTIL, 0)
@@ -191,22 +193,25 @@ def addslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> 
     b"CLUSTER|DELSLOTS", arity=-3, group="cluster", since="3.0.0", flags=ADMINISTRATION,
     complexity="O(N), N: slots", needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
-def delslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
+def delslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes | Block:
     """Makes this node forget who owns some slots."""
     access.require()
-    slots = [slot_argument(text) for text in argv[2:]]
-    access.cluster.order(lambda core, now_ms: core.del_slots(slots, now_ms))
-    return OK
+    return _delete_slots(access, client, [slot_argument(text) for text in argv[2:]])
 
 
 @command(
     b"CLUSTER|DELSLOTSRANGE", arity=-4, group="cluster", since="7.0.0", flags=ADMINISTRATION,
     complexity=_BY_RANGE, needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
-def delslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
+def delslotsrange(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes | Block:
     """Makes this node forget who owns ranges of slots."""
     access.require()
-    slots = _ranges(argv)
+    return _delete_slots(access, client, _ranges(argv))
+
+
+def _delete_slots(access: ClusterAccess, client: Client, slots: list[int]) -> bytes | Block:
+    if held := access.migrations.transactions.hold_removal(client, SlotSet(slots)):
+        return held
     access.cluster.order(lambda core, now_ms: core.del_slots(slots, now_ms))
     return OK
 
@@ -215,8 +220,10 @@ def delslotsrange(access: ClusterAccess, _client: Client, argv: list[bytes]) -> 
     b"CLUSTER|FLUSHSLOTS", arity=2, group="cluster", since="3.0.0", flags=ADMINISTRATION, complexity="O(1)",
     needs=ClusterAccess, route=Route.CLUSTER_ONLY,
 )  # fmt: skip
-def flushslots(access: ClusterAccess, _client: Client, _argv: list[bytes]) -> bytes:
+def flushslots(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes | Block:
     """Gives up all slots of this node, which must have no keys."""
+    if held := access.migrations.transactions.hold_removal(client, access.cluster.core.state.me.slots):
+        return held
     access.cluster.order(lambda core, now_ms: core.flush_slots(now_ms))
     return OK
 

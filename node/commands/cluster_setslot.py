@@ -69,6 +69,10 @@ def setslot(
     if cluster.core.moves and (block := access.migrations.recorded.postpone(client, SlotSet([slot]))):
         return block
     action, node_id = order.action, order.node_id
+    if _takes_from_us(cluster.core, slot, order) and (
+        held := access.migrations.transactions.hold_removal(client, SlotSet([slot]))
+    ):
+        return held
     if action is SlotAction.IMPORTING:
         access.migrations.check_may_import(slot)
     from_primary, open_slots = client.from_primary, access.migrations.open_slots
@@ -152,6 +156,12 @@ def _gives_away(core: Core, slot: int, order: _SetSlotRequest) -> bool:
     if order.action is SlotAction.NODE:
         return (owner := core.state.owner(slot)) is not None and owner.node_id != order.node_id
     return order.action is not SlotAction.STABLE
+
+
+def _takes_from_us(core: Core, slot: int, order: _SetSlotRequest) -> bool:
+    if order.action is SlotAction.STABLE:
+        return slot in core.state.importing
+    return order.action is SlotAction.NODE and order.node_id != core.state.me.node_id
 
 
 def _answer(clients: Clients, client: Client, carry_out: Callable[[], None]) -> None:

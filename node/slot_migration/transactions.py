@@ -5,7 +5,8 @@ would run the part again. And a shard without slots may vanish, so its last slot
 marks are forgotten: another shard would take its silence for *unknown*, and drop its own part.
 
 An atomic move waits before its hand-over. In a move key by key the target takes the slot without asking, once
-GETKEYSINSLOT has told the tool that it is empty. So that reply waits.
+GETKEYSINSLOT has told the tool that it is empty. So that reply waits, as do the commands that remove
+slots by hand.
 """
 
 from __future__ import annotations
@@ -47,9 +48,9 @@ class Transactions:
         self.marks: Collection[bytes] = ()
         self.forget_marks: Callable[[], Awaitable[None]] | None = None
 
-    def _are_all_leaving(self) -> bool:
+    def _are_all_leaving(self, slots: SlotSet) -> bool:
         state = self._cluster.core.state
-        staying = state.me.slots - self._exported()
+        staying = state.me.slots - slots - self._exported()
         return len(staying) <= len(state.migrating) and all(slot in state.migrating for slot in staying)
 
     async def let_go(self, slots: SlotSet, confirm: Callable[[], Awaitable[None]] | None = None) -> bool:
@@ -59,7 +60,7 @@ class Transactions:
         """
 
         async def settle() -> None:
-            if self.forget_marks is not None and self._are_all_leaving():
+            if self.forget_marks is not None and self._are_all_leaving(slots):
                 await self.forget_marks()
             if confirm is not None:
                 await confirm()
@@ -77,14 +78,29 @@ class Transactions:
         state = self._cluster.core.state
         if not (self.marks and slot in state.migrating and slot in state.me.slots):
             return None
-        if not self._are_all_leaving() or count_in_slots(self._databases, tuple(state.migrating)):
+        slots = SlotSet([slot])
+        if not self._are_all_leaving(slots) or count_in_slots(self._databases, tuple(state.migrating)):
+            return None
+        return self.hold_removal(client, slots)
+
+    def hold_reset(self, client: Client) -> bytes | Block | None:
+        """Marks do not count, because their other shards may have been reset already."""
+        return self.hold_removal(client, SlotSet(self._reservations.detached_slots()))
+
+    def hold_removal(self, client: Client, slots: SlotSet) -> bytes | Block | None:
+        """A Block or a refusal, unless a command may take these slots from this node now.
+
+        As an administrative command, it has waited for all reservations but those of undecided parts.
+        """
+        are_last = self.marks and slots & self._cluster.core.state.me.slots and self._are_all_leaving(slots)
+        if not (are_last or any(slot in slots for slot in self._reservations.detached_slots())):
             return None
         if not client.may_block:
             return _TRYAGAIN
         block = Block(POSTPONED, None, lambda: b"", lambda: None, retry=True, may_time_out=False)
 
         async def resume() -> None:
-            is_free = await self.let_go(SlotSet([slot]))
+            is_free = await self.let_go(slots)
             if client.blocked is not block or client.closing:
                 return
             if is_free:

@@ -318,6 +318,28 @@ def test_the_last_slots_stay_until_no_shard_needs_a_mark(start_transfer):
     assert transfer.outcome() == ALL
 
 
+def test_a_slot_is_not_removed_by_hand_while_its_part_is_undecided(start_transfer):
+    transfer = start_transfer()
+    transfer.inherited()
+    owner, slot = transfer.first_replica, key_slot(transfer.first_key.encode())
+    operator = transfer.cluster.direct(owner)
+    for order in (
+        ("DELSLOTS", slot),
+        ("DELSLOTSRANGE", slot, slot),
+        ("FLUSHSLOTS",),
+        ("SETSLOT", slot, "NODE", transfer.bystander.node_id),
+        ("RESET",),
+    ):
+        refusal = operator.pipeline(*transaction(("CLUSTER", *order)))[-1]
+        assert refusal == ["-TRYAGAIN A transaction across shards is undecided"], order
+    operator.post(("CLUSTER", "DELSLOTS", slot))
+    wait_until(lambda: has_waiter(owner))
+    transfer.resume()
+    assert operator.next() == b"OK"
+    owner.call("CLUSTER", "ADDSLOTS", slot)
+    assert transfer.outcome() == ALL
+
+
 def test_a_shard_keeps_its_record_while_a_part_is_undecided(start_transfer):
     transfer = start_transfer()
     transfer.inherited()
