@@ -21,7 +21,7 @@ from __future__ import annotations
 import math
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -30,6 +30,7 @@ import trio
 from node.base.folder import PathIn
 from node.base.state import StateFlag
 from node.config import table as directives
+from node.config.special_kinds import SavePoint
 from node.context import NodeContext
 from node.formats.data_version import DataVersion
 from node.formats.rdb.primitives import RdbDialect
@@ -119,7 +120,13 @@ class SnapshotSaver:
         self.failures = 0  # in a row
         self.scheduled = False
         context.config.on_change_of(
-            (directives.SAVE, directives.STOP_WRITES_ON_BGSAVE_ERROR), self._update_server_state
+            (
+                directives.SAVE,
+                directives.STOP_WRITES_ON_BGSAVE_ERROR,
+                directives.CACHE,
+                directives.APPENDONLY,
+            ),
+            self._update_server_state,
         )
         context.config.on_change_of((directives.REPLICA_IGNORE_DISK_WRITE_ERRORS,), self._reset_changes_seen)
 
@@ -312,10 +319,17 @@ class SnapshotSaver:
 
     def _update_server_state(self) -> None:
         config = self._config
-        stops = config[directives.STOP_WRITES_ON_BGSAVE_ERROR] and bool(config[directives.SAVE])
+        stops = config[directives.STOP_WRITES_ON_BGSAVE_ERROR] and bool(self._points)
         self._server_state.set(StateFlag.SAVE_FAILED, stops and self._stops_writes)
 
     # Time
+
+    @property
+    def _points(self) -> Sequence[SavePoint]:
+        """The save points that apply: not the default ones while the durable mode's AOF has the data."""
+        config, points = self._config, self._config[directives.SAVE]
+        has_aof = config[directives.APPENDONLY] and not config[directives.CACHE]
+        return () if has_aof and points == directives.SAVE.default else points
 
     def tick(self) -> None:
         """Called by the cron: starts a save if one is due."""
@@ -333,7 +347,7 @@ class SnapshotSaver:
     def due_in_s(self) -> float:
         """Seconds until the next save point is reached, if nothing more changes."""
         changes = 0 if self.is_data_dropped() else self.changes_since
-        points = [point.seconds for point in self._config[directives.SAVE] if changes >= point.changes]
+        points = [point.seconds for point in self._points if changes >= point.changes]
         return self._saved_s + min(points) - time.monotonic() if changes and points else math.inf
 
     def _reset_changes_seen(self) -> None:
@@ -360,7 +374,7 @@ class SnapshotSaver:
         if not changes:
             return False
         since_s = time.monotonic() - self._saved_s
-        for point in self._config[directives.SAVE]:
+        for point in self._points:
             if changes >= point.changes and since_s > point.seconds:
                 self._log.notice(f"{point.changes} changes in {point.seconds} seconds. Saving...")
                 return True
