@@ -609,9 +609,10 @@ class Core:
 
     @property
     def elects_any_replica(self) -> bool:
-        """Whether failovers follow Redis's rule, and so can lose writes. Two nodes have none."""
-        state = self.state
-        return not state.has_named_voters and state.has_replicas and len(state.members) >= VOTERS_MIN
+        """Whether our shard's failovers follow Redis's rule, and so can lose writes. Two nodes have none."""
+        primary = self.state.my_primary
+        has_replicas = primary is None or bool(primary.replicas)
+        return has_replicas and not self._ctx.is_recorded and len(self.state.members) >= VOTERS_MIN
 
     @property
     def commit_rule(self) -> CommitRule:

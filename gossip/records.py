@@ -234,6 +234,9 @@ class DurableHost(Protocol):
     def has_held_reads(self) -> bool:
         """On a primary, whether a read waits for unconfirmed data, or was refused for it a moment ago."""
 
+    def awaits_files(self) -> bool:
+        """Whether the append-only file is on, but does not have the data yet."""
+
     def has_undecided_parts(self) -> bool:
         """On a primary, whether a transaction across shards waits for the other shards' answers."""
 

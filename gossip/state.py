@@ -175,10 +175,6 @@ class ClusterState:
     # roles
 
     @property
-    def has_replicas(self) -> bool:
-        return self._replica_count > 0
-
-    @property
     def my_primary(self) -> Member | None:
         """Our shard's primary: this node, its primary, or None when it follows an unknown node."""
         return self.me.primary if self.me.is_replica else self.me

@@ -51,6 +51,7 @@ class DurableProtocol:
         on_retired: Callable[[], None],
     ) -> None:
         self._ctx = ctx
+        self._host = host
         self._outgoing = outgoing
         self._epochs = epochs
         self._claims = claims
@@ -254,11 +255,13 @@ class DurableProtocol:
             ctx.timers.by(TimedTask.RECORD, ctx.now_ms + LOOK_MS)
 
     def _may_reserve(self) -> bool:
-        """Whether we serve with the replicas that a write needs, and every node can keep a record."""
+        """Whether we serve with the files and replicas that a write needs, and all can keep a record."""
         ctx = self._ctx
         if not (ctx.me.is_primary and ctx.settings.minimum_copies and self._health.in_touch):
             return False
-        if ctx.me.unproven or ctx.manual.active or any(map(self._may_still_serve, ctx.state.others())):
+        if ctx.me.unproven or ctx.manual.active or self._host.awaits_files():
+            return False
+        if any(map(self._may_still_serve, ctx.state.others())):
             return False
         has_replicas = ctx.host.replicas_in_step() + 1 >= ctx.settings.minimum_copies
         return has_replicas and all(each.keeps_records or each.failed for each in ctx.state.others())

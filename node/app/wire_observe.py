@@ -167,7 +167,8 @@ def _mode_info(services: Services) -> Provider:
     def fields() -> Iterator[tuple[str, object]]:
         is_replicated = not replication.is_primary or bool(replication.primary.replicas.all)
         may_fail_over = is_replicated if cluster is None else cluster.core.elects_any_replica
-        may_lose = may_fail_over or (services.aof.is_starting and replication.is_primary)
+        counts_as_copy = replication.is_primary or (cluster is not None and cluster.core.is_in_sync)
+        may_lose = may_fail_over or (services.aof.is_starting and counts_as_copy)
         yield "durability_mode", "durable" if keeps_writes(config) and not may_lose else "cache"
         with suppress(OSError):
             disk = os.statvfs(config[directives.DIR])

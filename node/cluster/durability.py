@@ -6,9 +6,11 @@ from collections.abc import Callable
 
 from gossip.core import Core
 from gossip.records import CommitRule
+from node.base.errors import CommandError
 from node.client.guard import lease_clock_ms
 from node.cluster.host import history_of
 from node.config import table as directives
+from node.config.mode import with_implied, would_weaken_shard
 from node.context import NodeContext
 from node.persistence.aof.positions import ShardPosition
 from node.persistence.aof.writer import AofWriter
@@ -40,6 +42,7 @@ class Durability:
         self._rule = CommitRule()
         self._history: int | None = None
         self._followed: object = None
+        self._is_in_sync = False
         self._confirmation.member_of = self._member_of
         replication.primary.shard_position = self._shard_position
 
@@ -48,6 +51,9 @@ class Durability:
         core, record = self._core, self._core.record
         self._file.has_record = record is not None and record.is_active
         self._save_epoch()
+        was_in_sync, self._is_in_sync = self._is_in_sync, core.is_in_sync
+        if self._is_in_sync and not was_in_sync and core.state.me.is_replica:
+            self._adopt_mode()
         if record is not None and core.state.me.is_primary:
             core.keep_whole()
         inputs = core.version, record, record and (core.leads, self.may_follow)
@@ -128,6 +134,15 @@ class Durability:
             if member.node_id == node_id if node_id else has_address:
                 return member.node_id
         return ""
+
+    def _adopt_mode(self) -> None:
+        """A replica that enters the record counts as a synced copy, and may take over."""
+        if would_weaken_shard(self._config):
+            self._log.warning("This node has joined a durable shard. Setting cache to no.")
+            try:
+                self._config.set_many(with_implied([(b"cache", b"no")]), is_loading=False)
+            except CommandError as refused:
+                self._log.warning(refused.text.decode())
 
     def adopt_minimum(self, copies: int) -> None:
         """Raises our directives to the minimum of the shard that we now lead."""

@@ -152,6 +152,9 @@ class DataHost:
         aof.writer.hurry()
         return not aof.is_on or aof.is_safe(aof.writer.fed)
 
+    def awaits_files(self) -> bool:
+        return self._aof.is_starting
+
     def has_undecided_parts(self) -> bool:
         return bool(self.undecided_parts)
 

@@ -24,12 +24,13 @@ _AS_CTL_READS = {"true": "yes", "on": "yes", "1": "yes", "false": "no", "off": "
 def choose_mode(config: Config, given: Collection[Directive[Any]], was_cache: bool | None) -> None:
     """Sets `cache` unless it is `given`, and then the persistence that it implies. Raises ConfigError.
 
-    `was_cache` is what nodes.conf says, if there is one: no restart changes a cluster's mode.
+    `was_cache` is what nodes.conf says, if there is one: no restart changes a cluster's mode. A durable
+    node of 0.14 shows its mode only by its directives.
     """
     if CACHE in given:
         is_cache = config[CACHE]
     elif was_cache is not None:
-        is_cache = was_cache
+        is_cache = was_cache and not (config[MIN_REPLICAS_TO_ACKNOWLEDGE] and keeps_writes(config))
     elif chosen := os.environ.get(CACHE_VARIABLE):
         is_cache = CACHE.parse([_AS_CTL_READS.get(chosen.lower(), chosen)]) or (
             APPENDONLY in given and not config[APPENDONLY]
@@ -62,3 +63,8 @@ def keeps_writes(config: Config) -> bool:
     """A node whose directives let it lose writes is a cache, whatever `cache` says."""
     waits = config[MIN_REPLICAS_TO_ACKNOWLEDGE] or not config[CACHE]
     return bool(waits) and config[MIN_REPLICAS_POLICY] != "degrade" and _syncs_each_write(config)
+
+
+def would_weaken_shard(config: Config) -> bool:
+    """Whether this is a cache whose copy of a write would not survive a power cut."""
+    return config[CACHE] and not (config[MIN_REPLICAS_TO_ACKNOWLEDGE] or _syncs_each_write(config))

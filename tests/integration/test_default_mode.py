@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import sys
 from contextlib import ExitStack
 from signal import SIGCONT, SIGSTOP
 
@@ -17,6 +18,8 @@ from shoal import testing
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("default_mode")
+
+CHECK = [sys.executable, "-m", "ctl.cli", "cluster", "check", "--json", "--addr"]
 
 
 class Bare:
@@ -181,3 +184,70 @@ def test_a_cluster_that_redis_cli_creates_loses_nothing_and_can_shrink(bare):
     subprocess.run([*create[:2], "del-node", addresses[0], name], check=True, timeout=TIMEOUT_S)
     assert name not in primary.client.execute_command("CLUSTER", "NODES")
     assert len(primary.client.info()["cluster_voters"]) == 5
+
+
+@pytest.mark.needs("redis-cli")
+def test_a_cache_that_joins_a_durable_shard_becomes_durable(bare):
+    with testing.Cluster(shards=1, replicas=2) as cluster:
+        primary, node = cluster.nodes[0], bare("--cluster-enabled", "yes", "--appendonly", "yes")
+        assert node.persistence() == ("cache", "yes", "everysec")
+        join = ["add-node", f"127.0.0.1:{node.port}", primary.address, "--cluster-slave"]
+        subprocess.run([program("redis-cli"), "--cluster", *join], check=True, timeout=TIMEOUT_S)
+        wait_until(lambda: "shard_is_in_sync:1" in node.cluster_info())
+        assert node.persistence() == ("durable", "yes", "always")
+        node.kill()
+        node.start()
+        assert node.persistence() == ("durable", "yes", "always")
+
+
+def test_no_node_is_durable_before_its_primary_has_an_aof():
+    with testing.Cluster(shards=1, replicas=2, voters=True, config={"cache": "yes"}) as cluster:
+        primary, *replicas = cluster.nodes
+
+        def have(field):
+            return [field in node.call("INFO") for node in cluster.nodes]
+
+        primary.call("SET", "a", 1)
+        primary.call("CONFIG", "SET", "rdb-key-save-delay", 600_000_000, "cache", "no")
+        for replica in replicas:
+            replica.call("CONFIG", "SET", "cache", "no")
+        wait_until(lambda: have(b"aof_rewrite_in_progress:0") == [False, True, True])
+        report = subprocess.run([*CHECK, primary.address], capture_output=True, check=False).stdout
+        assert b"no-record" in report
+        assert all(have(b"durability_mode:cache"))
+        primary.call("CONFIG", "SET", "rdb-key-save-delay", 0)
+        wait_until(lambda: all(have(b"durability_mode:durable")))
+        replicas[0].call("CONFIG", "SET", "appendfsync", "everysec")
+        assert (
+            b"cache-node"
+            in subprocess.run([*CHECK, primary.address], capture_output=True, check=False).stdout
+        )
+
+
+@pytest.mark.parametrize(("options", "refuses"), [((), False), (("--cache", "no", "--save", "3600 1"), True)])
+def test_a_failed_snapshot_stops_writes_only_if_save_is_given(bare, options, refuses):
+    node = bare(*options)
+    (node.home / "dump.rdb").mkdir()
+    node.client.bgsave()
+    wait_until(lambda: node.client.info()["rdb_last_bgsave_status"] == "err")
+    [reply] = node.client.pipeline(transaction=False).set("a", 1).execute(raise_on_error=False)
+    assert ("MISCONF" in str(reply)) == refuses
+    node.client.config_set("cache", "yes")
+    with pytest.raises(RedisError, match="MISCONF"):
+        node.client.set("a", 1)
+
+
+def test_the_aof_of_an_earlier_durable_time_replaces_no_newer_data(bare):
+    node = bare()
+    node.client.set("a", "durable")
+    node.client.config_set("cache", "yes")
+    node.client.set("a", "cached")
+    node.client.save()
+    node.client.config_set("rdb-key-save-delay", 600_000_000, "cache", "no")
+    node.kill()  # before the new AOF is complete
+    node.start()
+    assert node.client.get("a") == "cached"
+    node.client.set("a", "durable again")
+    node.kill()
+    node.start()
+    assert node.client.get("a") == "durable again"

@@ -77,6 +77,7 @@ CHECKS: tuple[Check, ...] = (
     replication.replica_lag,
     clocks.clock_skew,
     replication.missing_records,
+    replication.caches_among_durable,
     replication.replicas_out_of_sync,
     replication.unconfirmed_writes,
     replication.replica_count,

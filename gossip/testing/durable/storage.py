@@ -131,6 +131,9 @@ class DataHost(SimHost):
     def undecided(self) -> list[Part]:
         return [part for name, part in self.data.parts.items() if name not in self.awaited]
 
+    def awaits_files(self) -> bool:
+        return False
+
     def has_undecided_parts(self) -> bool:
         return bool(self.undecided())
 

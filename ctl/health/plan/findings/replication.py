@@ -11,6 +11,7 @@ from ctl.health.plan.findings.finding import ADD_NODE, Finding, count, names
 from ctl.health.plan.findings.streams import stream_error
 from ctl.inspection import Inspection
 from ctl.roles.plan.durable import confirmation
+from ctl.roles.plan.modes import TO_DURABLE
 from ctl.roles.plan.records import lacking_records, support_records
 from ctl.roles.plan.voters import AUTO, best_voters
 from ctl.snapshot import Member
@@ -155,7 +156,7 @@ def missing_records(inspection: Inspection) -> Iterator[Finding]:
     if not support_records(snapshot.views):
         action = "Run Shoal on every node: ctl cluster upgrade"
     elif snapshot.named_voters:
-        action = "Bring back or add the replicas that a write needs. The record then appears by itself."
+        action = "The record appears once the primary has its AOF, and the replicas that a write needs."
     else:
         action = AUTO if best_voters(snapshot) else f"{ADD_NODE} --witness"
     yield Finding(
@@ -166,6 +167,20 @@ def missing_records(inspection: Inspection) -> Iterator[Finding]:
         tuple(each.node_id for each in lacking),
         action,
     )
+
+
+def caches_among_durable(inspection: Inspection) -> Iterator[Finding]:
+    snapshot = inspection.snapshot
+    if snapshot.mode == "partly durable" and not lacking_records(snapshot):
+        caches = [each for each in snapshot.members if each.view and not each.view.is_durable]
+        yield Finding(
+            "warning",
+            "cache-node",
+            f"{count(len(caches), 'node', 'is')} not durable: {names(caches)}",
+            "Acknowledged writes can be lost there. A conversion ends when every node has written its AOF.",
+            tuple(each.node_id for each in caches),
+            TO_DURABLE,
+        )
 
 
 def replicas_out_of_sync(inspection: Inspection) -> Iterator[Finding]:

@@ -138,6 +138,8 @@ def test_every_acknowledged_write_is_kept(
         assert f"Changelog {SHOAL_VERSION}: " in plan
         upgraded = installation.ctl(home, "upgrade", "--yes")["upgraded"]
         assert "no-record" not in ctl("check", "--json", status=None)
+    with Redis(port=proxy_port + 1, **LOGIN) as client:
+        assert client.config_get("cache") == {"cache": "no" if mode == "durable" else "yes"}
     assert [node["after"] for node in upgraded] == [f"shoal {SHOAL_VERSION}"] * 6
     with Redis(port=proxy_port, **LOGIN) as client:
         wait_until(lambda: client.pipeline().delete("a").delete("b").execute(), not_yet=RedisError)
