@@ -9,6 +9,7 @@ from click.core import ParameterSource
 
 from ctl.core.commands.common import credentials, credentials_options, json_option, run
 from ctl.core.commands.durations import Duration
+from ctl.core.plan.steps import Note
 from ctl.core.render.formatting import plural
 from ctl.core.render.progress import progress_with_notes
 from ctl.errors import UsageError
@@ -21,6 +22,7 @@ from ctl.membership.commands.create_options import (
     mode_options,
     with_mode,
 )
+from ctl.roles.plan.modes import cache_note
 from ctl.sentinel.commands.common import directory_option
 from ctl.sentinel.execute.local import SentinelSpec, create_watched
 from ctl.sentinel.render import show_created
@@ -122,6 +124,8 @@ def command(
     )
     with progress_with_notes(quiet=as_json) as (on_event, notes):
         cluster, snapshot = run(lambda: create_watched(spec, on_event, timeout_s=timeout))
+        if replicas:
+            on_event(Note(cache_note("Sentinels may promote a replica that lags")))
     show_created(
         snapshot,
         cluster.directory,

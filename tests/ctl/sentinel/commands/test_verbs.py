@@ -88,6 +88,7 @@ def test_a_manual_failover_reports_how_long_writes_waited(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
     made = watched.json("create", *ports_of(free_run))
+    assert "so this is a cache" in made["notes"][-1]
     document = watched.json("failover")
     assert (document["in_place_of"], document["risks"]) == (made["primary"], [])
     assert document["promoted"] in [each["address"] for each in made["servers"][1:]]
