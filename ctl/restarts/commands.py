@@ -32,7 +32,6 @@ from ctl.restarts.plan.rolling import (
 )
 from ctl.roles.execute.durable import to_cache
 from ctl.roles.plan.modes import STAYS_A_CACHE
-from ctl.roles.plan.records import after_upgrade
 from ctl.snapshot import ClusterSnapshot
 from node.base.version import SHOAL_VERSION
 
@@ -110,7 +109,6 @@ def command(
         elif not has_shoal and upgrade.members and program.name:
             risks += (STAYS_A_CACHE,)
         steps = upgrade_steps(upgrade, program, before)
-        steps += after_upgrade(snapshot, upgrade.members, program.name)
         return await build(fleet, snapshot, "upgrade", title, steps, *risks)
 
     make_change(opts, plan)

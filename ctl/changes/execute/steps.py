@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import trio
-
 from ctl.access.execute.passwords import PasswordRotator
 from ctl.access.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.changes.execute.journal.context import ChangeContext
@@ -31,6 +29,7 @@ from ctl.repair.execute.repairs import run_repair
 from ctl.repair.plan.repairs import AssignSlots, BumpEpoch, Meet, Rejoin
 from ctl.restarts.execute.upgrade import restart
 from ctl.restarts.execute.upgrade_trial import run_trial
+from ctl.roles.plan.modes import CACHE
 from ctl.roles.plan.voters import is_superseded
 from ctl.settings import execute as configuration
 
@@ -59,12 +58,12 @@ async def do(context: ChangeContext, step: Step) -> None:
             await membership.change_voters(context, step)
         case Configure():
             await configuration.configure(context, step, backward=False)
+            if step.values.get(CACHE, "").lower() == "no":
+                await membership.await_missing_records(context, await context.look())
         case TrialStart():
             await run_trial(context, step)
         case Restart():
             await restart(context, step)
-            with trio.CancelScope(shield=True):  # or Ctrl-C would leave a finished restart unrecorded
-                await membership.await_missing_records(context, await context.look())
         case AssignSlots() | BumpEpoch() | Meet() | Rejoin():
             await run_repair(context, step)
         case AddPassword():

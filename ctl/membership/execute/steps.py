@@ -396,6 +396,6 @@ async def change_voters(context: ChangeContext, step: SetVoters) -> None:
 
 
 async def await_missing_records(context: ChangeContext, snapshot: ClusterSnapshot) -> None:
-    """Waits for the records that appear once voters are named and all nodes run Shoal."""
+    """Waits for the records that appear once voters are named and the nodes are durable."""
     if lacking_records(snapshot):
         await await_records(context.fleet, addresses(snapshot), context.say, timeout_s=context.timeout_s)

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from ctl.changes.plan.change import Move, SetVoters
-from ctl.core.plan.engines import is_supported_shoal
 from ctl.core.plan.steps import PlanError
 from ctl.roles.plan.durable import CONFIRMED, POLICY, confirmation, unrecorded_replica
 from ctl.roles.plan.modes import CACHE
@@ -63,7 +62,7 @@ def after_setting(snapshot: ClusterSnapshot, settings: Mapping[str, str]) -> tup
         return ()
     if len(snapshot.members) >= VOTERS_MIN:
         require_support(snapshot)
-    return _first_voters(snapshot)
+    return () if snapshot.voter_set.is_named else voter_steps(snapshot, best_voters(snapshot))
 
 
 def lacks_voters(snapshot: ClusterSnapshot, node_count: int) -> bool:
@@ -86,25 +85,3 @@ def after_moves(snapshot: ClusterSnapshot, moves: Sequence[Move]) -> tuple[SetVo
     if not (moves and lacks_voters(snapshot, len(snapshot.members))):
         return ()
     return voter_steps(snapshot, wanted_voters(snapshot, witnesses={move.target for move in moves}))
-
-
-def after_upgrade(
-    snapshot: ClusterSnapshot, upgraded: Iterable[Member], server: str
-) -> tuple[SetVoters, ...]:
-    """The step that names voters, if a durable cluster's last other servers change to `server` ("": any)."""
-    others = {each.node_id for each in snapshot.members if not (each.view and each.view.record_state)}
-    if (
-        not others
-        or others - {each.node_id for each in upgraded}
-        or (server and not is_supported_shoal(server))
-    ):
-        return ()
-    return (
-        _first_voters(snapshot)
-        if any(view.wants_record for view in snapshot.views) or any(map(confirmation, snapshot.slot_owners))
-        else ()
-    )
-
-
-def _first_voters(snapshot: ClusterSnapshot) -> tuple[SetVoters, ...]:
-    return () if snapshot.voter_set.is_named else voter_steps(snapshot, best_voters(snapshot))

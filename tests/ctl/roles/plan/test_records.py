@@ -15,7 +15,7 @@ from ctl.health.plan.check import check
 from ctl.inspection import Inspection, NodeFacts
 from ctl.roles.plan.durable import CONFIRMED, POLICY, inherited_directives, setting_risks, unrecorded_replica
 from ctl.roles.plan.failover import override_option, plan_failover, possible_loss
-from ctl.roles.plan.records import after_setting, after_upgrade
+from ctl.roles.plan.records import after_setting
 
 NOT_IN_SYNC = "This node is not in sync, so it may lack confirmed writes."
 
@@ -61,16 +61,6 @@ def test_check_warns_while_records_are_missing(clusters):
 )
 def test_turning_the_mode_on_names_voters(clusters, state, settings, names_voters):
     assert bool(after_setting(three_shards(clusters, cluster_shard_record=state), settings)) == names_voters
-
-
-def test_the_upgrade_of_the_last_other_server_names_voters(clusters):
-    old = three_shards(clusters, confirmation_state="ok")
-    [step] = after_upgrade(old, old.members, "shoal 0.15.0")
-    assert len(step.voters) == 5
-    assert not after_upgrade(old, old.members[1:], "shoal 0.15.0")
-    assert not after_upgrade(old, old.members, "valkey 9.1.0")
-    ordinary = three_shards(clusters)
-    assert not after_upgrade(ordinary, ordinary.members, "shoal 0.15.0")
 
 
 def test_a_joining_node_gets_the_durable_directives_and_keeps_stricter_ones():
