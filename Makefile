@@ -183,11 +183,12 @@ peers: $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/kubernetes $
 
 $(PEERS)/redis-8: PACKAGE = redis-server=8.8
 $(PEERS)/valkey-9: PACKAGE = valkey-server=9.1
+$(PEERS)/kvrocks: PACKAGE = kvrocks=2.14
 $(PEERS)/compose: PACKAGE = docker-compose=5.5
 $(PEERS)/compose-2: PACKAGE = docker-compose=2.40.1
 $(PEERS)/kubernetes: PACKAGE = kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4.2 etcd=3.4
 $(PEERS)/actionlint: PACKAGE = actionlint=1.7.12 shellcheck=0.11
-$(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/compose-2 $(PEERS)/kubernetes $(PEERS)/actionlint:
+$(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/kvrocks $(PEERS)/compose $(PEERS)/compose-2 $(PEERS)/kubernetes $(PEERS)/actionlint:
 	@command -v micromamba > /dev/null || { echo "micromamba is not installed (https://mamba.readthedocs.io)"; exit 1; }
 	@echo "Fetching $(PACKAGE) ..."
 	@micromamba create --yes --quiet --prefix $@ --channel conda-forge $(PACKAGE)
@@ -259,7 +260,7 @@ $(EARTHQUAKES):
 	@mkdir -p $(@D)
 	-@cd $(@D) && tar -xzf "$$(npm pack --silent vega-datasets@3.2.1)" --strip-components 2 package/data/$(@F)
 
-figures: $(VENV)/installed-for-tests $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/kubernetes $(EARTHQUAKES)
+figures: $(VENV)/installed-for-tests $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/kvrocks $(PEERS)/kubernetes $(EARTHQUAKES)
 	@$(BYTECODE)
 	@$(BIN)/python tests/bench/figures.py $(ONLY)
 

@@ -25,6 +25,7 @@ WORKERS = {
     "set-1": "SET without pipelines",
 }
 SECTIONS = {
+    "safety": [f"safety.py {VALKEY} build/peers/kvrocks/bin/kvrocks"],
     "requests": ["states.py --cpu 0 --rounds 5 --steps 20", "commands.py --cpu 0 --rounds 3 --requests 4000"],
     "proxy": ["one_address.py --cpu 0 --rounds 5", "proxy.py --loads get-1 --rounds 5 --seconds 0.2"],
     "memory": [f"memory.py --only '{','.join(MEMORY)}'"],
@@ -107,6 +108,8 @@ def shown(section: str, tables: list[Table]) -> Iterator[tuple[str, Table | str]
     match section:
         case "requests":
             yield from requests(first, last)
+        case "safety":
+            yield from zip((section, "safe rates"), tables, strict=True)
         case "proxy":
             yield section, first
         case "memory":
