@@ -93,6 +93,7 @@ class Applier(StreamReader):
         self._failure: Exception | None = None
         self._ack_due = trio.Event()
         self._silent_s = self._offset_before = 0
+        aof.writer.on_synced.append(self.synced)
 
     async def follow(self, connection: BufferedStream, rest: bytes) -> None:
         """Applies `rest` and all that arrives, until cancelled. Raises LinkError or StreamError."""
@@ -115,7 +116,8 @@ class Applier(StreamReader):
     def end(self) -> None:
         """Applies nothing more."""
         self.client.closing = True
-        self.watch_syncs()
+        if self.synced in self._aof.writer.on_synced:
+            self._aof.writer.on_synced.remove(self.synced)
         self._stop_polling()
 
     def fail(self, failure: Exception) -> None:
@@ -224,14 +226,6 @@ class Applier(StreamReader):
         self.is_cleared = False
         if self.awaits_files and not self._aof.is_starting:
             self.acknowledge_soon()
-
-    def watch_syncs(self) -> None:
-        """Acknowledges after each sync, as long as the primary waits for one."""
-        callbacks = self._aof.writer.on_synced
-        if self.acknowledge in callbacks:
-            callbacks.remove(self.acknowledge)
-        if self.awaits_sync and not self.client.closing:
-            callbacks.append(self.acknowledge)
 
     def acknowledge_soon(self) -> None:
         self._ack_due.set()

@@ -95,16 +95,16 @@ class WriteConfirmation(ReplyQueue):
 
     def connect_to(self, aof: Aof) -> None:
         self._aof, self.file = aof, aof.writer
-        aof.writer.on_synced.append(self._synced)
+        aof.writer.on_synced.append(self.synced)
         aof.on_change.append(self._recheck)
 
-    def _synced(self) -> None:
-        self.release_due()
+    def pass_on_sync(self) -> None:
+        """Called after a sync that has failed, or that `on_ack` may wait for."""
         if self.file.sync_error:
             writes, reads = self.take_unsynced()
             self.not_written(writes + self.take_held())
             self.not_readable(reads)
-        elif self._replicas.on_ack:
+        else:
             self._timers.after(0, self._replicas.notify)
 
     @property

@@ -13,12 +13,13 @@ from libc.string cimport strerror
 from node.base.borrowed cimport bytes_len, raise_pending
 from node.base.clock cimport now_ns
 from node.base.state cimport SNAPSHOTTING
+from node.client.output cimport iovec
 from node.dispatch.snapshot_waits cimport AwaitedKey, find_awaited_key
 from node.engine.core.blob cimport consume, expect_bytes, lend_buffer
 from node.engine.core.buffer cimport append, close, exempt_buffer, reserve
 from node.engine.core.numbers cimport write_integer
 from node.engine.core.spliced cimport append_run, clear_spliced, close_spliced, is_empty, run_at, run_count, spliced_bytes
-from node.net.system cimport receive_bytes
+from node.net.system cimport receive_bytes, send_parts
 from node.registry.command cimport Command
 from node.resp.request cimport COMPLETE, INCOMPLETE, INVALID, completes_long_request, missing_bytes
 
@@ -49,7 +50,7 @@ cdef class StreamReader(CompiledSource):
     ):
         self.client, self._stream, self._policy, self._dispatcher = client, stream, policy, dispatcher
         self._file, self._unsent_ack = file, b""
-        self.last_io_ms, self.plain_fd = dispatcher.clients.clock.steady(), -1
+        self.last_io_ms, self.plain_fd = dispatcher.clients.clock.update_steady(), -1
 
     def __dealloc__(self):
         close(&self._received)
@@ -71,6 +72,7 @@ cdef class StreamReader(CompiledSource):
 
     cdef int _read(self) except -1 nogil:
         self._dispatcher.stats.replication_input_bytes += self._receive()
+        self._dispatcher.clients.clock.refresh()  # a lease that these bytes ask for must not outlast `last_io_ms`
         self.last_io_ms = self._dispatcher.clients.clock.steady()
         if not self._run():
             with gil:
@@ -219,6 +221,10 @@ cdef class StreamReader(CompiledSource):
 
     # Acknowledging
 
+    def synced(self):
+        if self.awaits_sync and not self.client.closing:
+            self.acknowledge()
+
     cpdef acknowledge(self):
         """Sends our offset; if that is not possible now, a task tries again."""
         if self.wants_sync:
@@ -243,9 +249,7 @@ cdef class StreamReader(CompiledSource):
         if self.has_file:
             synced_offset = self._file.synced_offset() if self.has_base else 0
             size += _put_offset(request + size, b"$4\r\nFACK", synced_offset)
-            if self.awaits_sync != ((self.awaits_sync or self.is_awaited) and synced_offset < self._stream.offset):
-                self.awaits_sync = not self.awaits_sync
-                self.watch_syncs()
+            self.awaits_sync = (self.awaits_sync or self.is_awaited) and synced_offset < self._stream.offset
         if self.is_awaited and self._file.syncs_each_write and self._file.syncing and 0 <= offset < self._stream.offset:
             self.is_awaited = False  # the end of the sync has the answer
             return True
@@ -253,8 +257,10 @@ cdef class StreamReader(CompiledSource):
         return self._send()
 
     cdef bint _send(self) except -1:
+        cdef iovec ack = iovec(PyBytes_AS_STRING(self._unsent_ack), PyBytes_GET_SIZE(self._unsent_ack))
+        cdef ssize_t sent = -1 if self.plain_fd < 0 else send_parts(self.plain_fd, &ack, 1, False)
         try:
-            self._unsent_ack = self._unsent_ack[self.socket.send(self._unsent_ack):]
+            self._unsent_ack = self._unsent_ack[self.socket.send(self._unsent_ack) if sent < 0 else sent:]
         except BlockingIOError:
             return False
         except OSError:  # reading will find the reason, after all that has arrived

@@ -191,9 +191,14 @@ cdef class ReplyQueue(ReplyHolder):
         return _take_until(&self._unsynced_writes, None), _take_until(&self._unsynced_reads, None)
 
     def release_due(self):
-        """Call when the rule or the lease has changed, and after a sync."""
+        """Call when the rule or the lease has changed."""
         self.advance()
         _release_reads(self)
+
+    def synced(self):
+        self.advance()
+        if self.file.sync_error or self._links.on_ack:
+            self.pass_on_sync()
 
     @property
     def oldest_ms(self):

@@ -43,6 +43,7 @@ cdef class AofBuffer(Sink):
     cdef bint write_all(self) except -1 nogil
     cdef void ask_to_sync(self) noexcept nogil
     cdef int64_t kept_offset(self) noexcept nogil
+    cpdef notify_synced(self)
     cpdef int64_t synced_offset(self)
     cpdef int64_t offset_to_acknowledge(self)
 

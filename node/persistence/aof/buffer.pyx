@@ -184,8 +184,7 @@ cdef class AofBuffer(Sink):
 
     def readable(self):
         """The event loop calls this after a sync."""
-        self.syncer.reset_alarm()
-        cdef Progress progress = self.syncer.progress()
+        cdef Progress progress = self.syncer.take_progress()
         self.syncing = progress.is_busy
         if progress.synced.fed > self.synced_fed:
             self.synced_fed, self._synced_offset = progress.synced.fed, progress.synced.offset
@@ -212,7 +211,7 @@ cdef class AofBuffer(Sink):
         self.written_fed = self.synced_fed = self.kept_fed = self.fed
         self.written_offset = self._synced_offset = self._kept_offset = self._stream.offset
 
-    def notify_synced(self):
+    cpdef notify_synced(self):
         for callback in tuple(self.on_synced):
             callback()
 

@@ -34,6 +34,7 @@ cdef class Syncer:
     cdef object _faults
 
     cdef void ask(self, int fd, Position position) noexcept nogil
+    cdef Progress take_progress(self) noexcept nogil
     cdef Progress progress(self) noexcept nogil
     cdef int _sync(self) except -1 nogil
     cdef int _finish_retired(self, int count, int error) except -1 with gil

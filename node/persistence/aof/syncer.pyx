@@ -55,14 +55,16 @@ cdef class Syncer:
         self._fd, self._retired_count = -1, self._retired_count + 1
         pthread_mutex_unlock(&self._lock)
 
+    cdef Progress take_progress(self) noexcept nogil:
+        """Like `progress`; `fileno` is then unreadable until the next sync has ended."""
+        reset_alarm(&self._alarm)
+        return self.progress()
+
     cdef Progress progress(self) noexcept nogil:
         pthread_mutex_lock(&self._lock)
         cdef Progress progress = self._progress
         pthread_mutex_unlock(&self._lock)
         return progress
-
-    def reset_alarm(self):
-        reset_alarm(&self._alarm)
 
     def forget_error(self):
         pthread_mutex_lock(&self._lock)
