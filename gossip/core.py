@@ -634,6 +634,11 @@ class Core:
             if self._parts.durable is not None:
                 self._parts.durable.lease.want()
 
+    def count_acks(self, now_ms: int) -> None:
+        """Takes the lease that the replicas may just have granted."""
+        self._parts.pass_time(now_ms)
+        self._parts.apply_consequences()
+
     def data_position(self) -> DataPosition:
         return DataPosition() if self._parts.durable is None else self._parts.durable.shard.position()
 

@@ -203,8 +203,8 @@ class CommitRule(NamedTuple):
     An offset is confirmed once all the `awaited` replicas have acknowledged it, and at least `needed` of the
     `in_sync` ones. Reads may also show data up to `floor_offset` (-1: none). Any reply must stem from a
     command that ran before `lease_until_ms`. A reply after `renew_from_ms` calls for `Core.renew_lease`.
-    With `has_live_replicas`, enough of the shard's nodes answer on the bus, so a lack of replicas should end
-    soon.
+    With `awaits_acks`, each acknowledgement calls for `Core.count_acks`. With `has_live_replicas`, enough of
+    the shard's nodes answer on the bus, so a lack of replicas should end soon.
 
     `in_sync` is None until the record is active. The directives then apply, with no lease, and `awaited`
     adds to them.
@@ -216,7 +216,11 @@ class CommitRule(NamedTuple):
     floor_offset: int = -1
     lease_until_ms: int = 0
     renew_from_ms: int = 0
+    awaits_acks: bool = False
     has_live_replicas: bool = False
+
+    def without_lease(self) -> CommitRule:
+        return self._replace(lease_until_ms=0, renew_from_ms=0, awaits_acks=False)
 
 
 class SavedPosition(NamedTuple):
@@ -228,6 +232,9 @@ class SavedPosition(NamedTuple):
     offset: int
 
 
+USED_MS = 100
+
+
 class DurableHost(Protocol):
     """What the records' protocol needs to know beyond `gossip.settings.Host`."""
 
@@ -236,6 +243,18 @@ class DurableHost(Protocol):
 
     def awaits_files(self) -> bool:
         """Whether the append-only file is on, but does not have the data yet."""
+
+    def has_used_lease(self) -> bool:
+        """On a primary, whether a reply has needed the lease within `USED_MS`."""
+
+    def stream_mark(self) -> int:
+        """On a primary, a number that grows with the stream, also with each request for acknowledgements."""
+
+    def acknowledged_marks(self) -> Mapping[str, int]:
+        """On a primary, how far each replica that grants leases has acknowledged the stream, as a mark."""
+
+    def stream_silence_ms(self, now_ms: int) -> int:
+        """How long ago this process last got a primary's stream, or else started."""
 
     def has_undecided_parts(self) -> bool:
         """On a primary, whether a transaction across shards waits for the other shards' answers."""

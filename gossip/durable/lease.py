@@ -1,30 +1,47 @@
 """The leader's lease: the time before which no other primary of the shard can have answered a client.
 
-The leader counts it from when it *sent* the request that a majority of the voters has granted. It asks only
-when a reply needs it, so an idle shard sends nothing. An answer that arrives late still covers the commands
-that ran before the request.
+It counts from when the leader *sent* its request, and has two sources:
 
-It asks the majority that answered first last time, and all voters only if those are late. It renews early
-enough for both attempts, judged by the last round trip.
+- **All awaited replicas**, by acknowledging stream that was made after the request. Any successor is one of
+  them, and waits for a lease from when its stream last arrived. This needs no message on the bus, so a leader
+  with clients renews at each of its looks.
+- **A majority of the voters**, while those replicas are late or there are none. The leader asks the majority
+  that answered first last time, and all voters only if those are late too.
+
+An idle shard asks nobody. An answer that arrives late still covers the commands that ran before the request.
 """
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from gossip.context import Context, TimedTask
 from gossip.durable.keeper import LEASE_MS
 from gossip.durable.shard import OwnShard
+from gossip.effects import RequestAcks
 from gossip.member import Member
 from gossip.messages import NodeId, RecordMessage, RecordStep
+from gossip.records import DurableHost, ShardRecord
 
 TRUSTED_MS = LEASE_MS * 9 // 10
 """Our clock may run this much slower than a voter's or a successor's."""
 RESEND_MS_MIN = 35
 RESEND_MS_MAX = 100
+PROBE_BEFORE_MS = 200
+"""Enough for the next look to find the answer missing, and for the voters to step in."""
+
+
+class _Probe(NamedTuple):
+    """A request to the replicas, which they answer by acknowledging more than `mark`."""
+
+    sent_ms: int
+    mark: int
 
 
 class Lease:
-    def __init__(self, ctx: Context, shard: OwnShard) -> None:
+    def __init__(self, ctx: Context, host: DurableHost, shard: OwnShard) -> None:
         self._ctx = ctx
+        self._host = host
         self._shard = shard
         self._asked_ms = 0
         self._wanted_until_ms = 0
@@ -33,6 +50,7 @@ class Lease:
 
     def end(self) -> None:
         self.until_ms = 0
+        self._probe: _Probe | None = None
         self.voters_changed()
 
     def voters_changed(self) -> None:
@@ -42,7 +60,18 @@ class Lease:
 
     @property
     def renew_before_ms(self) -> int:
+        """Early enough for both attempts at the voters, unless the replicas are about to answer."""
+        if self._ctx.now_ms < self._replicas_due_ms:
+            return RESEND_MS_MIN
         return min(2 * self._resend_ms, TRUSTED_MS // 2)
+
+    @property
+    def _replicas_due_ms(self) -> int:
+        return 0 if self._probe is None else self._probe.sent_ms + RESEND_MS_MIN
+
+    @property
+    def awaits_acks(self) -> bool:
+        return self._probe is not None and self.until_ms < self._wanted_until_ms
 
     @property
     def is_in_use(self) -> bool:
@@ -52,10 +81,33 @@ class Lease:
     def want(self) -> None:
         self._wanted_until_ms = self._ctx.now_ms + self.renew_before_ms
 
-    def proceed(self) -> None:
-        ctx, record = self._ctx, self._ctx.record
-        if self.until_ms >= self._wanted_until_ms or record is None or record.history != ctx.host.history():
+    def proceed(self, record: ShardRecord, awaited: frozenset[NodeId]) -> None:
+        ctx = self._ctx
+        if record.history != ctx.host.history():
+            self._probe = None
             return
+        if record.is_active and awaited:
+            self._ask_replicas(awaited)
+        if self.until_ms >= self._wanted_until_ms:
+            return
+        if ctx.now_ms < self._replicas_due_ms:
+            ctx.timers.by(TimedTask.RECORD, self._replicas_due_ms)
+        else:
+            self._ask_voters(record)
+
+    def _ask_replicas(self, awaited: frozenset[NodeId]) -> None:
+        ctx, marks = self._ctx, self._host.acknowledged_marks()
+        least = min(marks.get(node, -1) for node in awaited)
+        if self._probe is not None and least > self._probe.mark:
+            ctx.decisions["lease from replicas"] += 1
+            self.until_ms, self._probe = max(self.until_ms, self._probe.sent_ms + TRUSTED_MS), None
+        is_due = self.until_ms < ctx.now_ms + PROBE_BEFORE_MS and self._host.has_used_lease()
+        if self._probe is None and least >= 0 and (is_due or self.until_ms < self._wanted_until_ms):
+            self._probe = _Probe(ctx.now_ms, self._host.stream_mark())
+            ctx.local.append(RequestAcks())
+
+    def _ask_voters(self, record: ShardRecord) -> None:
+        ctx = self._ctx
         if not self._first_ms or ctx.now_ms >= self._asked_ms + self._resend_ms:
             self._asked_ms, self._first_ms = ctx.now_ms, self._first_ms or ctx.now_ms
             spared = ctx.state.voter_set.named.difference(self._quickest) if self._quickest else ()

@@ -9,7 +9,7 @@ from gossip.bus.duplicate_ids import DuplicateIds
 from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask
 from gossip.durable.candidate import RecordCandidate
-from gossip.durable.keeper import RecordKeeper
+from gossip.durable.keeper import LEASE_MS, RecordKeeper
 from gossip.durable.leader import LOOK_MS, Leader
 from gossip.durable.lease import Lease
 from gossip.durable.moves import SlotMoves
@@ -62,7 +62,7 @@ class DurableProtocol:
         self._keeper = RecordKeeper(ctx, outgoing, presence)
         shard = self.shard = OwnShard(ctx, host, outgoing, presence)
         proposer = self._proposer = Proposer(ctx, shard)
-        self.lease = Lease(ctx, shard)
+        self.lease = Lease(ctx, host, shard)
         self._hand_back = HandBack(ctx, outgoing, shard, manual)
         self.candidate = RecordCandidate(
             ctx,
@@ -212,7 +212,7 @@ class DurableProtocol:
             self.candidate.proceed(record)
         else:
             self._leader.proceed(record, has_clients=self.lease.is_in_use)
-            self.lease.proceed()
+            self.lease.proceed(record, self._leader.awaited(record))
             self._hand_back.proceed(record)
         self._proposer.proceed()
 
@@ -220,6 +220,7 @@ class DurableProtocol:
         ctx, record = self._ctx, self._ctx.record
         assert record is not None
         ctx.leads_epoch, ctx.is_taking_over = record.epoch, False
+        leases_end_ms = max(leases_end_ms, ctx.now_ms - self._host.stream_silence_ms(ctx.now_ms) + LEASE_MS)
         moves = SlotMoves(ctx, self._outgoing, self._handover, leases_end_ms)
         self._leader = self._new_leader(moves=moves, leases_end_ms=leases_end_ms, old_history=old_history)
 
@@ -239,6 +240,7 @@ class DurableProtocol:
             floor_offset=record.floor.offset if record.floor.epoch == record.epoch else -1,
             lease_until_ms=self.lease.until_ms,
             renew_from_ms=self.lease.until_ms - self.lease.renew_before_ms,
+            awaits_acks=self.lease.awaits_acks,
             has_live_replicas=sum(map(answers, self.shard.peers())) >= needed,
         )
 

@@ -21,7 +21,7 @@ ROUNDING_MS = 2
 
 
 class Durability:
-    """`now_ms` reads the core's clock."""
+    """`now_ms` reads the core's clock. `on_ack` is called after acknowledgements that the core waits for."""
 
     def __init__(
         self,
@@ -31,6 +31,7 @@ class Durability:
         replication: Replication,
         file: AofWriter,
         now_ms: Callable[[], int],
+        on_ack: Callable[[], None],
     ) -> None:
         self._config = context.config
         self._log = context.log
@@ -39,6 +40,7 @@ class Durability:
         self._confirmation = replication.primary.confirmation
         self._file = file
         self._now_ms = now_ms
+        self._on_ack = on_ack
         self._rule = CommitRule()
         self._history: int | None = None
         self._followed: object = None
@@ -111,7 +113,10 @@ class Durability:
         guard.renew_from_ms = (
             guard.lease_until_ms - (rule.lease_until_ms - rule.renew_from_ms) + 2 * ROUNDING_MS
         )
-        if rule._replace(lease_until_ms=before.lease_until_ms, renew_from_ms=before.renew_from_ms) == before:
+        if rule.awaits_acks != before.awaits_acks:
+            callbacks = self._replication.primary.replicas.on_ack
+            (callbacks.append if rule.awaits_acks else callbacks.remove)(self._on_ack)
+        if rule.without_lease() == before.without_lease():
             self._confirmation.release_due()
         else:
             self._confirmation.set_rule(rule)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache
 
-from gossip.records import SavedPosition
+from gossip.records import USED_MS, SavedPosition
 from gossip.settings import StreamState
 from node.base.platform import boot_id
 from node.base.state import StateFlag
@@ -64,6 +64,7 @@ class DataHost:
         self._replication = replication
         self._aof = aof
         self._saved: SavedPosition | None = None
+        self._started_ms = context.clock.update_steady()
         self.redirecting_slots: Callable[[], Iterable[int]] = tuple
         self.undecided_parts: Collection[bytes] = ()  # see node.proxy.commit
         replication.on_data_replaced.append(self.forget_position)
@@ -137,6 +138,19 @@ class DataHost:
     def acknowledged(self) -> Mapping[str, int]:
         links = self._replication.primary.confirmation.links_by_node()
         return {node: link.proven_offset for node, link in links.items()}
+
+    def has_used_lease(self) -> bool:
+        return bool(self._clients.guard.unused_ms < USED_MS)
+
+    def stream_mark(self) -> int:
+        return self._replication.offset()
+
+    def acknowledged_marks(self) -> Mapping[str, int]:
+        links = self._replication.primary.confirmation.links_by_node()
+        return {node: link.proven_offset for node, link in links.items() if link.grants_lease}
+
+    def stream_silence_ms(self, now_ms: int) -> int:
+        return now_ms - (self._replication.follower.last_io_ms or self._started_ms)
 
     def has_held_reads(self) -> bool:
         """Ours may be the only copy of what they will see, so it is synced first.

@@ -126,6 +126,7 @@ class Cluster:
         self.on_flushed: list[Callable[[], None]] = []  # a replica has left its shard and dropped the data
         self.on_note: dict[int, Callable[[str, bytes], None]] = {}  # by topic
         self._loop = context.loop
+        self._timers = context.timers
         self._due_ms = 0  # when the loop calls `due`; 0: not set
         self._bus_due_ms = 0  # when the bus must be served without input; 0: never
         self._busy = False
@@ -162,9 +163,14 @@ class Cluster:
         self.core = Core(settings, state, host, rng, now_ms, run, durable_host=host, sockets=self)
         self.host = host
         self._durability = Durability(
-            context, core=self.core, replication=replication, file=aof_writer, now_ms=self.now_ms
+            context,
+            core=self.core,
+            replication=replication,
+            file=aof_writer,
+            now_ms=self.now_ms,
+            on_ack=lambda: self._order_soon(Core.count_acks),
         )
-        context.clients.guard.on_lease_wanted = lambda: context.timers.at(0, self._renew_lease)
+        context.clients.guard.on_lease_wanted = lambda: self._order_soon(Core.renew_lease)
         context.config.on_change_of(_OF_FILES, self.carry_out)
         self._file.save(state, fsync=True)
         self._traffic = Traffic(context.loop, pubsub)
@@ -250,8 +256,8 @@ class Cluster:
             self.core.tick(now_ms)
             self.carry_out()
 
-    def _renew_lease(self) -> None:
-        self.order(Core.renew_lease)
+    def _order_soon(self, what: Callable[[Core, int], None]) -> None:
+        self._timers.at(0, lambda: self.order(what))
 
     def round(self, serve: Callable[[], None]) -> None:
         outer, self._in_round = self._in_round, True

@@ -194,6 +194,7 @@ def _describe(replication: Replication, client: Client, option: bytes, name: byt
     elif option == b"capa":
         replica.understands_eof |= value.lower() == b"eof"
         replica.understands_psync2 |= value.lower() == b"psync2"
+        replica.grants_lease |= value.lower() == b"lease"
         replica.is_observer |= value.lower() == b"observer"
         replica.has_rdb_channel |= value.lower() == b"rdb-channel-repl"
     elif option == b"version":

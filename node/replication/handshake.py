@@ -3,7 +3,7 @@
     _MEMBER (only in a cluster: `node.cluster.proofs`)
     PING → +PONG (or an error that asks for a password)
     AUTH [user] password → +OK (unless the nodes have proved themselves)
-    REPLCONF listening-port n, ip-address a, capa eof capa psync2, version v, set-cluster-node-id i → +OK
+    REPLCONF listening-port n, ip-address a, capa eof psync2 lease, version v, set-cluster-node-id i → +OK
     each; errors there are not fatal
     CLUSTER MYID → the id of our primary (only in a cluster, and likewise)
     REPLCONF data-position p → +FOLLOW | +TAKEOVER | +KEEP (only with data to defend)
@@ -83,7 +83,7 @@ async def greet(
             raise HandshakeRefused(f"Unable to AUTH to MASTER: {shown(reply)}")
     facts = [
         [b"listening-port", b"%d" % introduction.port],
-        [b"capa", b"eof", b"capa", b"psync2"],
+        [b"capa", b"eof", b"capa", b"psync2", b"capa", b"lease"],
         [b"version", b"%d.%d.%d" % REPLICA_VERSION],
     ]
     if introduction.node_id:

@@ -53,6 +53,7 @@ class Replica(Link):
         "asked_ms",
         "changed",
         "gone",
+        "grants_lease",
         "has_rdb_channel",
         "node_id",
         "port",
@@ -71,6 +72,7 @@ class Replica(Link):
         self.state = ReplicaState.GREETING
         self.understands_eof = False
         self.understands_psync2 = False
+        self.grants_lease = False  # by its acknowledgements: see gossip.durable.lease
         self.snapshot_only = False
         self.wants_functions = self.wants_keys = True  # in the snapshot
         self.has_rdb_channel = False  # it is Redis 8.0 or later

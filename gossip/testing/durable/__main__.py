@@ -15,6 +15,7 @@ RULES = (
     "earlier lease awaited",
     "grant withdrawn",
     "keys of barred slots deleted",
+    "lease from replicas",
     "lease refused",
     "lower ballot refused",
     "minimum inherited",

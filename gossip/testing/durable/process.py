@@ -54,7 +54,7 @@ class DurableLife(Life):
         self._machine = machines[node.number - 1]
         self.ledger = ledger
         super().__init__(cluster, node)
-        self.replication = Replication(self, self.host, machines, self._release)
+        self.replication = Replication(self, self.host, machines, self._acknowledged)
         self._has_news = False
         self.reserved: dict[int, int] = {}
         self.on_role_change = [self.reserved.clear, self.host.linked.clear, self.host.awaited.clear]
@@ -195,9 +195,16 @@ class DurableLife(Life):
         if written is not None and self.accepts_write(written) and not self.is_reserved(written):
             self._run(written, is_write=True)
         self._release()
+        self.host.lease_used_ms = self.cluster.agenda.now_ms
         if rule.in_sync is not None and rule.renew_from_ms < self.now_ms:
             core.renew_lease(self.now_ms)
             self.carry_out()
+
+    def _acknowledged(self) -> None:
+        if self.core.commit_rule.awaits_acks:
+            self.core.count_acks(self.now_ms)
+            self.carry_out()
+        self._release()
 
     def _run(self, slot: int, *, is_write: bool) -> None:
         data, now_ms = self.host.data, self.cluster.agenda.now_ms

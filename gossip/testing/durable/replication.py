@@ -29,6 +29,7 @@ class _Frame(NamedTuple):
     history: int = 0
     data: Data = Data()
     node: str = ""
+    mark: int = 0
 
 
 @dataclass(slots=True)
@@ -112,6 +113,7 @@ class Replication:
             self.at(self._retry_ms, self.proceed)
         elif replica := self._replicas.pop(end, None):
             del self._host.acks[replica.node]
+            self._host.marks.pop(replica.node, None)
 
     def _close(self, end: End) -> None:
         self._network.close(end)
@@ -129,6 +131,8 @@ class Replication:
         elif replica := self._replicas.get(end):
             replica.heard_ms = self._agenda.now_ms
             self._host.acks[replica.node] = max(self._host.acks[replica.node], frame.data.offset)
+            if frame.data.offset >= 0:
+                self._host.marks[replica.node] = max(self._host.marks.get(replica.node, 0), frame.mark)
             self._on_ack()
 
     # the primary
@@ -155,7 +159,8 @@ class Replication:
             self._queue(end, _Frame("SNAPSHOT", data=host.data), machine.full_sync_ms)
 
     def propagate(self) -> None:
-        frame = _Frame("STREAM", data=self._host.data)
+        self._host.mark += 1
+        frame = _Frame("STREAM", data=self._host.data, mark=self._host.mark)
         for end, replica in self._replicas.items():
             self._queue(end, frame, replica.machine.lag_ms)
 
@@ -183,7 +188,7 @@ class Replication:
             host.discard()
             self.at(self._agenda.now_ms + host.machine.full_sync_ms, partial(self._loaded, end, frame.data))
         elif host.is_linked:
-            self._apply(end, frame.data)
+            self._apply(end, frame.data, frame.mark)
         else:
             self._buffered = frame.data
 
@@ -199,18 +204,19 @@ class Replication:
             self._life.cluster.note(f"{self._life.node.number} has loaded offset {data.offset}")
             self._apply(end, self._buffered)
 
-    def _apply(self, end: End, data: Data) -> None:
+    def _apply(self, end: End, data: Data, mark: int = 0) -> None:
         host = self._host
         host.is_linked = host.in_step = host.has_copy = True
-        host.heard_ms = self._agenda.now_ms
+        host.heard_ms = host.fed_ms = self._agenda.now_ms
         if data.offset > host.data.offset:
             host.data = data
-        self.at(
-            host.append(self._life.core.position_to_save()), partial(self._acknowledge, end, host.offset())
-        )
+        synced_ms = host.append(self._life.core.position_to_save())
+        self.at(synced_ms, partial(self._acknowledge, end, host.offset(), mark))
 
-    def _acknowledge(self, end: End, offset: int) -> None:
+    def _acknowledge(self, end: End, offset: int, mark: int) -> None:
         if end is self._uplink:
             self._life.core.keep_whole()
             self._life.carry_out()
-            self._send(end, _Frame("ACK", data=Data(offset if self._life.core.may_confirm else -1)))
+            self._send(
+                end, _Frame("ACK", data=Data(offset if self._life.core.may_confirm else -1), mark=mark)
+            )

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from gossip.records import SavedPosition
+from gossip.records import USED_MS, SavedPosition
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from gossip.testing.agenda import Agenda
@@ -85,7 +85,9 @@ class DataHost(SimHost):
         self.fork = (0, 0)
         self.is_dropped = self.is_linked = self.is_pending = False
         self.acks: dict[str, int] = {}
-        self.read_held_until_ms = 0
+        self.marks: dict[str, int] = {}
+        self.mark = self.read_held_until_ms = self.lease_used_ms = 0
+        self.fed_ms = agenda.now_ms
         self.linked: set[int] = set()
         self.awaited: set[int] = set()
 
@@ -127,6 +129,18 @@ class DataHost(SimHost):
 
     def acknowledged(self) -> Mapping[str, int]:
         return dict(self.acks)
+
+    def has_used_lease(self) -> bool:
+        return self.agenda.now_ms < self.lease_used_ms + USED_MS
+
+    def stream_mark(self) -> int:
+        return self.mark
+
+    def acknowledged_marks(self) -> Mapping[str, int]:
+        return self.marks
+
+    def stream_silence_ms(self, now_ms: int) -> int:  # noqa: ARG002  (its clock may be off; ours is not)
+        return self.agenda.now_ms - self.fed_ms
 
     def undecided(self) -> list[Part]:
         return [part for name, part in self.data.parts.items() if name not in self.awaited]

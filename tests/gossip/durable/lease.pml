@@ -5,6 +5,9 @@
    voter may restart, and all may be replaced. Times count down, and a lease lasts two ticks. The primary's
    margin for its slower clock is taken as used up, so all clocks tick together.
 
+   The lease's two sources are independent: the primary takes the later end, and a successor waits for both.
+   So the voters give it here, or with REPLICAS the two successors, which acknowledge until they lead.
+
    Each NO_... switch removes one rule or assumption. FINISHES fails if a successor can serve without a
    primary that has had a lease. */
 
@@ -16,12 +19,14 @@
 #define max(a, b) (a > b -> a : b)
 #define count_down(time) time = (time -> time - 1 : 0)
 
-byte leased[3];  /* by voter */
+byte leased[3];  /* by voter, or by replica from when its stream last arrived */
 byte accepted;   /* the voters whose copy names a successor */
 
 bool leads = true, had_lease;
 byte lease, request, granted;  /* `request`: what is left of the lease that the primary has asked for */
 bool is_other_stage;           /* whether the voters have changed since that request */
+
+byte arrived, have_led;         /* the replicas that have got that request, and those that have led */
 
 byte elections = 2, agreed, earlier_leases;
 bool is_elected, is_awaited = true;
@@ -45,6 +50,27 @@ bool has_newer_data;  /* whether a client has seen data that the old primary doe
 #define AFTER_CHANGE LEASE
 #endif
 
+#ifdef REPLICAS
+
+#ifdef NO_WAIT_FOR_ALL
+#define is_granted (granted != 0)
+#else
+#define is_granted (granted == 3)
+#endif
+
+active [2] proctype replica() {
+  do
+  :: d_step { !has(have_led, _pid) -> leased[_pid] = LEASE; arrived = arrived | only(_pid) }
+  :: d_step { has(arrived & ~have_led, _pid) -> granted = granted | only(_pid) }
+  :: d_step { !is_elected -> agreed = 3 }
+  :: leased[_pid] = AFTER_START
+  od
+}
+
+#else
+
+#define is_granted is_majority(granted)
+
 active [3] proctype voter() {
   do
   :: d_step { !is_other_stage && may_grant(_pid) -> leased[_pid] = LEASE; granted = granted | only(_pid) }
@@ -57,6 +83,8 @@ active [3] proctype voter() {
   od
 }
 
+#endif
+
 active proctype world() {
   do
   :: d_step {
@@ -65,18 +93,25 @@ active proctype world() {
        count_down(lease); count_down(request)
 #endif
      }
+#ifndef REPLICAS
   :: d_step {  /* new voters, of which a majority inherits a chosen value */
        leased[0] = AFTER_CHANGE; leased[1] = AFTER_CHANGE; leased[2] = AFTER_CHANGE;
        accepted = (is_majority(accepted) -> 3 : 0); agreed = 0; is_other_stage = true
      }
+#endif
   od
 }
 
 active proctype primary() {
   do
-  :: d_step { request = LEASE; granted = 0; is_other_stage = false }
   :: d_step {
-       is_majority(granted);
+       request = LEASE; granted = 0; is_other_stage = false;
+#ifndef NO_NEW_STREAM
+       arrived = 0
+#endif
+     }
+  :: d_step {
+       is_granted;
 #ifdef NO_TIME_OF_REQUEST
        request = LEASE;
 #endif
@@ -111,6 +146,12 @@ active proctype successor() {
   :: d_step {
        is_majority(agreed);
        is_elected = true; agreed = 0; elections--;
+#ifdef REPLICAS
+       have_led = have_led | only(elections);
+#ifndef NO_WAIT_AFTER_STREAM
+       earlier_leases = leased[elections];
+#endif
+#endif
 #ifdef NO_KEPT_MEMBERS
        is_awaited = false
 #endif

@@ -7,7 +7,9 @@ import pytest
 from gossip.durable.leader import Leader
 from gossip.messages import MessageType
 from gossip.settings import Settings
+from gossip.testing.checkers import InvariantError
 from gossip.testing.durable.cluster import DurableCluster
+from gossip.testing.durable.storage import DataHost
 
 SECONDS = 10
 
@@ -22,15 +24,25 @@ def cluster() -> DurableCluster:
     return formed
 
 
-def test_a_busy_primary_asks_only_a_majority(cluster: DurableCluster) -> None:
+def messages_while_busy(cluster: DurableCluster) -> int:
     sent = cluster.core(1).sent
     before = sent[MessageType.MODULE]
     cluster.advance(SECONDS * 1_000)
-    assert sent[MessageType.MODULE] - before <= SECONDS * 5 * (2 + 2), "two requests and two answers a round"
+    return sent[MessageType.MODULE] - before
 
 
-@pytest.mark.parametrize("voter", [2, 3, 5])
-def test_a_hung_voter_interrupts_no_lease(cluster: DurableCluster, voter: int) -> None:
+def test_a_busy_primary_asks_no_voter(cluster: DurableCluster) -> None:
+    assert messages_while_busy(cluster) <= 2
+
+
+def test_without_its_replica_it_asks_only_a_majority(cluster: DurableCluster) -> None:
+    cluster.pause(4)
+    cluster.advance(20_000)
+    assert SECONDS * 5 <= messages_while_busy(cluster) <= SECONDS * (5 * 2 + 10), "and it polls the replica"
+
+
+@pytest.mark.parametrize("voter", [2, 3, 4, 5])
+def test_a_hung_voter_or_replica_interrupts_no_lease(cluster: DurableCluster, voter: int) -> None:
     life = cluster.lives[1]
     cluster.pause(voter)
     assert not cluster.advance_until(lambda: life.core.commit_rule.lease_until_ms <= life.now_ms, 1_000, 1)
@@ -48,3 +60,23 @@ def test_an_idle_leader_rests_until_the_next_write(
         cluster.pause(4)
     assert len(looks) <= 3 * SECONDS * 4, "an input may bring a look too"
     assert cluster.advance_until(lambda: len(cluster.core(1).record.in_sync) == 1, 800)
+
+
+def replace_a_primary_that_reads_on(cluster: DurableCluster) -> None:
+    """The others take its refused connections for its death, and it does not notice."""
+    cluster.lives[1].accepts_write = lambda _slot: False  # an unconfirmed write would hold its reads
+    cluster[1].settings = cluster.core(1).settings = cluster[1].settings.replace(refusals_are_evidence=False)
+    cluster.cut(1, [2, 3, 4, 5, 6], rejects=True)
+    cluster.advance(1_000)
+    assert cluster.core(4).leads
+
+
+def test_a_successor_waits_out_the_lease_that_it_has_granted(cluster: DurableCluster) -> None:
+    replace_a_primary_that_reads_on(cluster)
+    assert cluster.core(4).decisions["earlier lease awaited"]
+
+
+def test_a_successor_that_does_not_wait_is_caught(cluster: DurableCluster, monkeypatch) -> None:
+    monkeypatch.setattr(DataHost, "stream_silence_ms", lambda *_: 10_000)
+    with pytest.raises(InvariantError):
+        replace_a_primary_that_reads_on(cluster)

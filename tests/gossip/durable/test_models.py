@@ -28,6 +28,7 @@ def slow(*cases: str) -> list[object]:
         "data REJOIN",
         "data FLOOR",
         "lease",
+        "lease REPLICAS",
         "handover",
         "key_move",
         "commit",
@@ -76,6 +77,10 @@ def test_the_invariant_holds(tmp_path: Path, case: str) -> None:
             "lease NO_TIME_OF_REQUEST",
             "lease NO_LEASE_AFTER_START",
             "lease NO_LEASE_AFTER_CHANGE",
+            "lease REPLICAS NO_WAIT_FOR_ALL",
+            "lease REPLICAS NO_NEW_STREAM",
+            "lease REPLICAS NO_WAIT_AFTER_STREAM",
+            "lease REPLICAS NO_LEASE_AFTER_START",
             "lease NO_KEPT_MEMBERS",
             "lease NO_WAIT_FOR_FLOOR",
             # invariant 7
@@ -129,7 +134,10 @@ def test_the_invariant_fails_without_a_rule(tmp_path: Path, case: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "case", slow("register CHANGE", "reservation", "data RESTARTS", "lease", "handover", "key_move")
+    "case",
+    slow(
+        "register CHANGE", "reservation", "data RESTARTS", "lease", "lease REPLICAS", "handover", "key_move"
+    ),
 )
 def test_the_model_makes_progress(tmp_path: Path, case: str) -> None:
     assert check(f"{case} FINISHES", tmp_path)

@@ -36,7 +36,7 @@ async def test_introduces_itself(node: Node, primary: Any) -> None:
     await conversation.say(b"+OK\r\n")
     assert await conversation.request() == [b"REPLCONF", b"listening-port", b"999"]
     assert await conversation.request() == [b"REPLCONF", b"ip-address", b"10.9.8.7"]
-    assert await conversation.request() == [b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]
+    assert await conversation.request() == b"REPLCONF capa eof capa psync2 capa lease".split()
     assert await conversation.request() == [b"REPLCONF", b"version", b"9.0.0"]
     await conversation.say(b"+OK\r\n-ERR what?\r\n+OK\r\n+OK\r\n")
     assert await conversation.request() == [b"PSYNC", b"?", b"-1"]
