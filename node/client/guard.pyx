@@ -25,7 +25,7 @@ cdef extern from "<time.h>":
 cdef enum:
     ASK_AGAIN_MS = 20  # one request for a lease covers the replies of a longer time than this
 
-cdef int64_t _used_ms
+cdef int64_t _used_ms  # when a reply last needed the lease
 
 
 cpdef int64_t lease_clock_ms() noexcept nogil:

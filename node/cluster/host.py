@@ -140,7 +140,7 @@ class DataHost:
         return {node: link.proven_offset for node, link in links.items()}
 
     def has_used_lease(self) -> bool:
-        return bool(self._clients.guard.unused_ms < USED_MS)
+        return self._clients.guard.unused_ms < USED_MS
 
     def stream_mark(self) -> int:
         return self._replication.offset()
