@@ -1,8 +1,8 @@
-"""A durable shard of three nodes beside three etcd nodes, and beside a Valkey primary with two replicas.
+"""A durable shard of three nodes beside three etcd nodes.
 
-    python tests/bench/beside_etcd.py ETCD VALKEY_SERVER [--seconds 2] [--tries 5]
+    python tests/bench/beside_etcd.py ETCD [--seconds 2] [--tries 5]
 
-All sync each write to disk, but Valkey waits for no replica. Clients send one write of 32 bytes after the
+Both sync each write to disk. Clients send one write of 32 bytes after the
 other; etcd gets them through its HTTP gateway, which costs it more than gRPC. Rates and latencies are medians
 of three rounds, taken in turns. A failure's figure is the time from the signal to the first confirmed write
 sent after it, as the median and the longest try. Shoal's node timeout is etcd's election timeout, 1 s.
@@ -26,10 +26,9 @@ from statistics import median
 from local_cluster import wait_for
 from tables import heading, row
 
-from shoal.testing import Cluster, Node
+from shoal.testing import Cluster
 
 ETCD_PORT = 21_620
-SYNCED = {"appendonly": "yes", "appendfsync": "always"}
 SET = b"*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$32\r\n" + b"x" * 32 + b"\r\n"
 RETRY_S = 0.02
 
@@ -54,7 +53,7 @@ class Shoal:
     write = SET
 
     def __init__(self, stack):
-        config = {**SYNCED, "min-replicas-to-acknowledge": 1, "cluster-node-timeout": 1000}
+        config = {"cluster-node-timeout": 1000}
         self._cluster = stack.enter_context(Cluster(shards=1, replicas=2, voters=True, config=config))
         self._nodes = {node.port: node for node in self._cluster.nodes}
 
@@ -114,17 +113,6 @@ class Etcd:
         self._processes[port] = subprocess.Popen([self._program, *arguments], stderr=subprocess.DEVNULL)
 
 
-def start_valkey(stack, program):
-    config = {**SYNCED, "repl-diskless-sync-delay": 0}
-    primary, *replicas = (stack.enter_context(Node(server=program, config=config)) for _ in range(3))
-    for replica in replicas:
-        replica.call("REPLICAOF", "127.0.0.1", primary.port)
-    wait_for(
-        lambda: all(replica.call("ROLE")[3] == b"connected" for replica in replicas), "replicas are linked"
-    )
-    return primary.port
-
-
 def settled_ports(system):
     wait_for(system.ports, "all nodes are in sync")
     return system.ports()
@@ -169,14 +157,12 @@ def outage_s(system, position, signal_number):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("etcd")
-    parser.add_argument("valkey")
     parser.add_argument("--seconds", type=float, default=2, help="of a round of writes")
     parser.add_argument("--tries", type=int, default=5, help="of each failure")
     options = parser.parse_args()
     with ExitStack() as stack:
         systems = {"Shoal": Shoal(stack), "etcd": Etcd(stack, options.etcd)}
         targets = {name: (settled_ports(system)[0], system.write) for name, system in systems.items()}
-        targets["Valkey"] = start_valkey(stack, options.valkey), SET
         print(heading("", *targets))
         for clients, count in (("one client", 1), ("50 clients", 50)):
             rounds = [[measure(*each, count, options.seconds) for each in targets.values()] for _ in range(3)]
@@ -188,7 +174,7 @@ def main():
                 for system in systems.values():
                     times_s = [outage_s(system, position, signal_number) for _ in range(options.tries)]
                     cells.append(f"{median(times_s):.2f} s ({max(times_s):.2f})")
-                print(row(f"first write, {role} {fault}", *cells, ""))
+                print(row(f"first write, {role} {fault}", *cells))
 
 
 if __name__ == "__main__":

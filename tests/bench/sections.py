@@ -27,13 +27,14 @@ WORKERS = {
 SECTIONS = {
     "safety": [f"safety.py {VALKEY} build/peers/kvrocks/bin/kvrocks"],
     "requests": ["states.py --cpu 0 --rounds 5 --steps 20", "commands.py --cpu 0 --rounds 3 --requests 4000"],
-    "proxy": ["one_address.py --cpu 0 --rounds 5", "proxy.py --loads get-1 --rounds 5 --seconds 0.2"],
+    "proxy": ["one_address.py --cpu 0 --rounds 5"],
+    "corners": ["corners.py --cpu 0"],
     "memory": [f"memory.py --only '{','.join(MEMORY)}'"],
     "capacity": ["containers.py capacity"],
     "compression": [f"compressed_strings.py {SAMPLES} --only JSON,pickles,HTML,base64"],
     "save": ["snapshots.py --keys 1000000 --rounds 3"],
     "failover": ["failover.py --report-only"],
-    "durable": [f"beside_etcd.py build/peers/kubernetes/bin/etcd {VALKEY} --seconds 1 --tries 5"],
+    "durable": ["beside_etcd.py build/peers/kubernetes/bin/etcd --seconds 1 --tries 5"],
     "start": ["start.py --tries 5 --nodes 0", "dumps.py --rounds 3 --only 'strings,one list'"],
     "latency": ["steady.py --only production --rounds 3 --seconds 2"],
     "workers": [f"workers.py --loads {','.join(WORKERS)} --setups 1,2 --rounds 9 --seconds 0.2"],
@@ -46,7 +47,6 @@ COMMON_STATES = (
     "append-only file",
     "appendfsync always",
     "with a replica",
-    "durable mode",
     "full cache, LRU",
     "TLS",
     "values of 100 KB",
@@ -61,7 +61,16 @@ COMPRESSION = (
     "CPU of SET, with the background work",
     "seconds to load; without compression",
 )
-WORST_COUNT = 8
+CORNERS = {
+    "SCRIPT EXISTS known": "SCRIPT EXISTS",
+    "SCRIPT LOAD script": "SCRIPT LOAD, again",
+    "CONFIG GET timeout": "CONFIG GET",
+    "INFO": "INFO",
+    "a whole SCAN with COUNT 100": "SCAN of 200,000 keys",
+    "DBSIZE": "DBSIZE",
+    "CONFIG SET timeout 0": "CONFIG SET",
+}
+WORST_COUNT = 6
 
 
 def rows(table: Table, names: Iterable[str]) -> Table:
@@ -91,7 +100,7 @@ def requests(states: Table, commands: Table) -> Iterator[tuple[str, Table | str]
     cases = worst_first(states, commands)
     standalone = ratio(rows(states, ["standalone"])[1])
     summary = (
-        f"On one node, pipelined GET and SET take {standalone:.2f} times the CPU of Valkey "
+        f"On one cache, pipelined GET and SET take {standalone:.2f} times the CPU of Valkey "
         f"or Redis, whichever is faster. Over {len(states) - 1} states and {len(commands) - 1} forms of "
         f"commands, the median ratio is {median(map(ratio, cases)):.2f}, "
         f"{sum(ratio(each) > 1 for each in cases)} are above 1, "
@@ -102,6 +111,18 @@ def requests(states: Table, commands: Table) -> Iterator[tuple[str, Table | str]
     yield "worst", columns([[], *cases[:WORST_COUNT]], {0: "state or command", 1: "CPU, µs", 3: "ratio"})
 
 
+def headline(safety: Table) -> str:
+    def span(command: str, column: int) -> str:
+        ratios = [float(cells[column]) for cells in safety if cells[0].startswith(command)]
+        return f"{min(ratios):.1f} to {max(ratios):.1f}"
+
+    return (
+        f"The default cluster keeps every acknowledged write. Its GET takes {span('GET', 4)} times the CPU "
+        f"of a Valkey cluster that can lose writes, and its SET {span('SET', 4)} times. Against a Valkey "
+        f"that keeps them on two disks, SET takes {span('SET', 2)} times."
+    )
+
+
 def shown(section: str, tables: list[Table]) -> Iterator[tuple[str, Table | str]]:
     first, last = tables[0], tables[-1]
     head, *body = first
@@ -109,9 +130,9 @@ def shown(section: str, tables: list[Table]) -> Iterator[tuple[str, Table | str]
         case "requests":
             yield from requests(first, last)
         case "safety":
-            yield from zip((section, "safe rates"), tables, strict=True)
-        case "proxy":
-            yield section, first
+            yield from (("headline", headline(first)), (section, first), ("safe rates", last))
+        case "corners":
+            yield section, [head, *([CORNERS[name], *rest] for name, *rest in rows(first, CORNERS)[1:])]
         case "memory":
             yield section, [head, *([MEMORY[name], *sizes] for name, *sizes in body)]
         case "compression":
@@ -136,6 +157,8 @@ def shown(section: str, tables: list[Table]) -> Iterator[tuple[str, Table | str]
             longest = max((cells[1] for cells in last[1:]), key=float)
             wait = [f"another client's longest wait, in {len(last) - 1} costly requests", longest]
             yield section, columns([*queries, wait], {0: "", 1: "server CPU, ms"})
+        case "import":
+            yield section, [head, *(cells for cells in body if "hashes" not in cells[0])]
         case _:
             yield section, first
 
