@@ -60,16 +60,16 @@ class Proxy:
         )
         self._spare_pools: dict[Client, LinkPool] = {}  # of queries, until the next `_tend`
         self._deps = SessionDeps(
-            context.config,
-            context.clients,
-            context.timers,
-            self._links,
-            self._start,
-            EagerTasks(
+            config=context.config,
+            clients=context.clients,
+            timers=context.timers,
+            links=self._links,
+            start=self._start,
+            tasks=EagerTasks(
                 self._start, context.timers, lambda: not (runs_in_parallel() or context.loop.is_pumping)
             ),
-            TopologyWatchers(self.topology),
-            Lineages(cluster.core.state),
+            watchers=TopologyWatchers(self.topology),
+            lineages=Lineages(cluster.core.state),
         )
         self._sessions = Sessions(Session, self._deps)
         self.adopt = self._sessions.adopt
