@@ -232,9 +232,6 @@ class SavedPosition(NamedTuple):
     offset: int
 
 
-USED_MS = 100
-
-
 class DurableHost(Protocol):
     """What the records' protocol needs to know beyond `gossip.settings.Host`."""
 
@@ -243,9 +240,6 @@ class DurableHost(Protocol):
 
     def awaits_files(self) -> bool:
         """Whether the append-only file is on, but does not have the data yet."""
-
-    def has_used_lease(self) -> bool:
-        """On a primary, whether a reply has needed the lease within `USED_MS`."""
 
     def stream_mark(self) -> int:
         """On a primary, a number that grows with the stream, also with each request for acknowledgements."""

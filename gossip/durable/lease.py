@@ -3,9 +3,10 @@
 It counts from when the leader *sent* its request, and has two sources:
 
 - **All awaited replicas**, by acknowledging stream that was made after the request. Any successor is one of
-  them, and waits for a lease from when its stream last arrived. This needs no message on the bus, so a leader
-  with clients renews at each of its looks.
-- **A majority of the voters**, while those replicas are late or there are none. The leader asks the majority
+  them, and waits for a lease from when its stream last arrived. So a lease ends when another node is awaited.
+  This needs no message on the bus, but moves the replication offset, which tools take for a sign of writes.
+  So the leader asks them only after writes, at each of its looks, or when the lease has run out.
+- **A majority of the voters**, at other times and while those replicas are late. The leader asks the majority
   that answered first last time, and all voters only if those are late too.
 
 An idle shard asks nobody. An answer that arrives late still covers the commands that ran before the request.
@@ -43,7 +44,8 @@ class Lease:
         self._ctx = ctx
         self._host = host
         self._shard = shard
-        self._asked_ms = 0
+        self._asked_ms = self._probed_offset = 0
+        self._awaited: frozenset[NodeId] = frozenset()
         self._wanted_until_ms = 0
         self._resend_ms = RESEND_MS_MAX
         self.end()
@@ -83,6 +85,10 @@ class Lease:
 
     def proceed(self, record: ShardRecord, awaited: frozenset[NodeId]) -> None:
         ctx = self._ctx
+        if awaited - self._awaited:
+            self._wanted_until_ms = max(self._wanted_until_ms, self.until_ms)  # replies may still need it
+            self.until_ms, self._probe = 0, None
+        self._awaited = awaited
         if record.history != ctx.host.history():
             self._probe = None
             return
@@ -101,9 +107,11 @@ class Lease:
         if self._probe is not None and least > self._probe.mark:
             ctx.decisions["lease from replicas"] += 1
             self.until_ms, self._probe = max(self.until_ms, self._probe.sent_ms + TRUSTED_MS), None
-        is_due = self.until_ms < ctx.now_ms + PROBE_BEFORE_MS and self._host.has_used_lease()
-        if self._probe is None and least >= 0 and (is_due or self.until_ms < self._wanted_until_ms):
-            self._probe = _Probe(ctx.now_ms, self._host.stream_mark())
+        offset = ctx.host.data_offset()
+        is_due = offset != self._probed_offset and self.until_ms < ctx.now_ms + PROBE_BEFORE_MS
+        has_run_out = self.until_ms <= ctx.now_ms < self._wanted_until_ms
+        if self._probe is None and least >= 0 and (is_due or has_run_out):
+            self._probe, self._probed_offset = _Probe(ctx.now_ms, self._host.stream_mark()), offset
             ctx.local.append(RequestAcks())
 
     def _ask_voters(self, record: ShardRecord) -> None:

@@ -25,8 +25,6 @@ cdef extern from "<time.h>":
 cdef enum:
     ASK_AGAIN_MS = 20  # one request for a lease covers the replies of a longer time than this
 
-cdef int64_t _used_ms  # when a reply last needed the lease
-
 
 cpdef int64_t lease_clock_ms() noexcept nogil:
     """Reads a clock that counts time in suspend."""
@@ -57,16 +55,9 @@ cdef class ReplyGuard:
         """The offset of the slot's last change; only while the guard is on."""
         return max(self.changed_at[slot], self.changed_at[<int> ALL_SLOTS])
 
-    @property
-    def unused_ms(self):
-        """How long ago a reply last needed the lease."""
-        return lease_clock_ms() - _used_ms
-
     cdef int64_t use_lease(self) except -1 nogil:
         """Returns the time, and asks for a new lease if little of it is left."""
         cdef int64_t now_ms = lease_clock_ms()
-        if now_ms != peek_int64(&_used_ms):
-            poke_int64(&_used_ms, now_ms)
         if now_ms >= self.renew_from_ms and now_ms >= peek_int64(&self._asked_ms) + ASK_AGAIN_MS:
             poke_int64(&self._asked_ms, now_ms)
             ensure_node_lock()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache
 
-from gossip.records import USED_MS, SavedPosition
+from gossip.records import SavedPosition
 from gossip.settings import StreamState
 from node.base.platform import boot_id
 from node.base.state import StateFlag
@@ -139,13 +139,12 @@ class DataHost:
         links = self._replication.primary.confirmation.links_by_node()
         return {node: link.proven_offset for node, link in links.items()}
 
-    def has_used_lease(self) -> bool:
-        return self._clients.guard.unused_ms < USED_MS
-
     def stream_mark(self) -> int:
         return self._replication.offset()
 
     def acknowledged_marks(self) -> Mapping[str, int]:
+        if StateFlag.PAUSED in self._server_state:  # the offset must stand still
+            return {}
         links = self._replication.primary.confirmation.links_by_node()
         return {node: link.proven_offset for node, link in links.items() if link.grants_lease}
 

@@ -70,8 +70,11 @@ _SAMPLE_KEYS = 100
 _HUGE_BYTES = 8 << 20
 _THREAD_BYTES = 1 << 16  # a larger payload is decoded in a thread, so that an import goes on meanwhile
 _WRITE_COUNTERS = (
-    *("rdb_changes_since_last_save", "rdb_last_save_time", "master_repl_offset"),
-    *("expired_keys", "evicted_keys", "run_id"),
+    "rdb_changes_since_last_save",
+    "rdb_last_save_time",
+    "expired_keys",
+    "evicted_keys",
+    "run_id",
 )
 _STREAMS = frozenset(bytes([code]) for code, name in TYPE_NAMES.items() if name.startswith("stream"))
 
@@ -306,9 +309,10 @@ class Comparison:
 
     async def _writes(self) -> list[str | None] | None:
         """Counters of which one changes with any write to the source; None if it does not report them."""
-        counters = [
-            info.get(name) for info in (await self.source.infos()).values() for name in _WRITE_COUNTERS
-        ]
+        infos = (await self.source.infos()).values()
+        counters = [info.get(name) for info in infos for name in _WRITE_COUNTERS]
+        # On Shoal, a read may move the offset.
+        counters += [info.get("data_version", info.get("master_repl_offset")) for info in infos]
         return None if None in counters else counters
 
     def _fingerprints(self, states: States) -> bytearray:

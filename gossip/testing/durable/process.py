@@ -195,7 +195,6 @@ class DurableLife(Life):
         if written is not None and self.accepts_write(written) and not self.is_reserved(written):
             self._run(written, is_write=True)
         self._release()
-        self.host.lease_used_ms = self.cluster.agenda.now_ms
         if rule.in_sync is not None and rule.renew_from_ms < self.now_ms:
             core.renew_lease(self.now_ms)
             self.carry_out()

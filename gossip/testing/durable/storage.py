@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from gossip.records import USED_MS, SavedPosition
+from gossip.records import SavedPosition
 from gossip.settings import StreamState
 from gossip.slots import SlotSet
 from gossip.testing.agenda import Agenda
@@ -86,7 +86,7 @@ class DataHost(SimHost):
         self.is_dropped = self.is_linked = self.is_pending = False
         self.acks: dict[str, int] = {}
         self.marks: dict[str, int] = {}
-        self.mark = self.read_held_until_ms = self.lease_used_ms = 0
+        self.mark = self.read_held_until_ms = 0
         self.fed_ms = agenda.now_ms
         self.linked: set[int] = set()
         self.awaited: set[int] = set()
@@ -129,9 +129,6 @@ class DataHost(SimHost):
 
     def acknowledged(self) -> Mapping[str, int]:
         return dict(self.acks)
-
-    def has_used_lease(self) -> bool:
-        return self.agenda.now_ms < self.lease_used_ms + USED_MS
 
     def stream_mark(self) -> int:
         return self.mark

@@ -6,7 +6,8 @@
    margin for its slower clock is taken as used up, so all clocks tick together.
 
    The lease's two sources are independent: the primary takes the later end, and a successor waits for both.
-   So the voters give it here, or with REPLICAS the two successors, which acknowledge until they lead.
+   So the voters give it here, or with REPLICAS the two successors, which acknowledge until they lead. The
+   first of them joins at some time.
 
    Each NO_... switch removes one rule or assumption. FINISHES fails if a successor can serve without a
    primary that has had a lease. */
@@ -26,6 +27,7 @@ bool leads = true, had_lease;
 byte lease, request, granted;  /* `request`: what is left of the lease that the primary has asked for */
 bool is_other_stage;           /* whether the voters have changed since that request */
 
+byte members = 1;              /* the replicas that the primary awaits */
 byte arrived, have_led;         /* the replicas that have got that request, and those that have led */
 
 byte elections = 2, agreed, earlier_leases;
@@ -55,14 +57,20 @@ bool has_newer_data;  /* whether a client has seen data that the old primary doe
 #ifdef NO_WAIT_FOR_ALL
 #define is_granted (granted != 0)
 #else
-#define is_granted (granted == 3)
+#define is_granted ((granted & members) == members)
 #endif
 
 active [2] proctype replica() {
   do
   :: d_step { !has(have_led, _pid) -> leased[_pid] = LEASE; arrived = arrived | only(_pid) }
   :: d_step { has(arrived & ~have_led, _pid) -> granted = granted | only(_pid) }
-  :: d_step { !is_elected -> agreed = 3 }
+  :: d_step {
+       !has(members, _pid) -> members = 3;
+#ifndef NO_END_AT_JOIN
+       lease = 0; request = 0
+#endif
+     }
+  :: d_step { !is_elected && members == 3 -> agreed = 3 }
   :: leased[_pid] = AFTER_START
   od
 }

@@ -62,6 +62,30 @@ def test_an_idle_leader_rests_until_the_next_write(
     assert cluster.advance_until(lambda: len(cluster.core(1).record.in_sync) == 1, 800)
 
 
+def test_reads_alone_leave_the_stream_still(cluster: DurableCluster) -> None:
+    life = cluster.lives[1]
+    life.accepts_write = lambda _slot: False
+    cluster.advance(500)
+    before = life.core.decisions["lease from replicas"]
+    assert not cluster.advance_until(lambda: life.core.commit_rule.lease_until_ms <= life.now_ms, 2_000, 1)
+    assert life.core.decisions["lease from replicas"] == before
+
+
+def test_a_lease_ends_when_a_further_replica_is_awaited() -> None:
+    """That replica has not granted it, and so would not wait for it after an election."""
+    cluster = DurableCluster(1, 3, Settings(is_durable=True))
+    cluster.form(2, voters=(1, 2, 3))
+    cluster.recover()
+    lease = cluster.core(1)._parts.durable.lease
+    record, awaited = cluster.core(1).record, cluster.core(1).commit_rule.awaited
+    assert cluster.advance_until(lambda: lease.until_ms > cluster.lives[1].now_ms, 1_000, 1)
+    lease.proceed(record, awaited - {min(awaited)})
+    assert lease.until_ms
+    lease.proceed(record, awaited)
+    assert not lease.until_ms
+    assert cluster.writes_within(1_000)
+
+
 def replace_a_primary_that_reads_on(cluster: DurableCluster) -> None:
     """The others take its refused connections for its death, and it does not notice."""
     cluster.lives[1].accepts_write = lambda _slot: False  # an unconfirmed write would hold its reads

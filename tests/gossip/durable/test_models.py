@@ -79,6 +79,7 @@ def test_the_invariant_holds(tmp_path: Path, case: str) -> None:
             "lease NO_LEASE_AFTER_CHANGE",
             "lease REPLICAS NO_WAIT_FOR_ALL",
             "lease REPLICAS NO_NEW_STREAM",
+            "lease REPLICAS NO_END_AT_JOIN",
             "lease REPLICAS NO_WAIT_AFTER_STREAM",
             "lease REPLICAS NO_LEASE_AFTER_START",
             "lease NO_KEPT_MEMBERS",
