@@ -66,7 +66,7 @@ class Directive[T]:
     names the feature that is not implemented yet. Setting either kind logs that text. `protected`
     directives need enable-protected-configs, and `hidden` ones are shown only when named in full. Values of
     `sensitive` ones must not reach logs, and `deny_loading` ones cannot change while data is loading. A
-    `volatile` one depends on a file that may have changed, so setting the same value again takes effect. A
+    `volatile` one takes effect even if it is set to the same value, as when its file has changed. A
     `temporary` one is never saved.
     """
 

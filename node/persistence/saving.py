@@ -326,10 +326,10 @@ class SnapshotSaver:
 
     @property
     def _points(self) -> Sequence[SavePoint]:
-        """The save points that apply: not the default ones while the durable mode's AOF has the data."""
+        """Those that apply. While the durable mode's AOF has the data, they must have been given."""
         config, points = self._config, self._config[directives.SAVE]
         has_aof = config[directives.APPENDONLY] and not config[directives.CACHE]
-        return () if has_aof and points == directives.SAVE.default else points
+        return () if has_aof and points is directives.SAVE.default else points
 
     def tick(self) -> None:
         """Called by the cron: starts a save if one is due."""

@@ -18,7 +18,8 @@ SAVE = special(
     "save",
     SavePoints(),
     (SavePoint(3600, 1), SavePoint(300, 100), SavePoint(60, 10000)),
-    "When to save a snapshot automatically. The default points apply only to a cache.",
+    "When to save a snapshot automatically. The default applies only to a cache.",
+    volatile=True,
 )
 DBFILENAME = text(
     "dbfilename",
