@@ -60,9 +60,10 @@ def reason_of(error: OSError) -> str:
     """Returns the system's message in lower case and without its number, such as `connection refused`."""
     if isinstance(error, socket.gaierror):
         return "no such host"
-    if isinstance(error, ssl.SSLCertVerificationError):
+    is_special = type(error) is not OSError  # ctl imports ssl late, which fails without a free descriptor
+    if is_special and isinstance(error, ssl.SSLCertVerificationError):
         return f"certificate verify failed: {error.verify_message}"
-    if isinstance(error, ssl.SSLError):
+    if is_special and isinstance(error, ssl.SSLError):
         return (error.reason or error.strerror or type(error).__name__).replace("_", " ").lower()
     if error.errno is None:
         return str(error) or type(error).__name__
