@@ -32,7 +32,7 @@ from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import ConfigError, Directive
 from node.config.file import ConfigLine
-from node.config.mode import choose_mode
+from node.config.mode import choose_mode, stay_synced
 from node.context import create_context
 from node.dataset.lazyfree import LazyFree
 from node.dispatch.blocking import Blocking
@@ -128,24 +128,30 @@ CLUSTER_PACKAGES = (
 )
 
 
-def _complete(config: Config, given: Set[Directive[Any]]) -> SavedSettings | None:
-    """Gives the configuration the cluster's directives, and its mode. Raises CannotStartError."""
-    saved = was_cache = None
+def _complete(config: Config, given: Set[Directive[Any]]) -> tuple[SavedSettings | None, list[str]]:
+    """Gives the configuration the cluster's directives, and its mode. Raises CannotStartError.
+
+    Also returns the names of the node's directives that its shard overrides.
+    """
+    saved, recorded, overridden = None, None, []
     if config[directives.CLUSTER_ENABLED]:
-        from node.cluster.nodes_file import recorded_as_cache
+        from node.cluster.nodes_file import recorded_mode
         from node.shared_settings.saved import SavedSettings, SavedSettingsError
 
         try:
             saved = SavedSettings(config)
         except SavedSettingsError as error:
             raise CannotStartError(str(error)) from None
-        given |= saved.restore_directives()
-        was_cache = recorded_as_cache(config.resolve(config[directives.CLUSTER_CONFIG_FILE]))
+        shared = saved.restore_directives()
+        recorded = recorded_mode(config.resolve(config[directives.CLUSTER_CONFIG_FILE]))
+        if recorded and recorded.is_synced_copy:
+            overridden = stay_synced(config, given - shared)
+        given |= shared
     try:
-        choose_mode(config, given, was_cache)
+        choose_mode(config, given, recorded.is_cache if recorded else None)
     except ConfigError as error:
         raise CannotStartError(f"{CACHE_VARIABLE}: {error}") from None
-    return saved
+    return saved, overridden
 
 
 class Services:
@@ -165,7 +171,7 @@ class Services:
         """
         self.config = config
         self.as_sentinel = as_sentinel
-        self._saved_settings = None if as_sentinel else _complete(config, given)
+        self._saved_settings, overridden = (None, []) if as_sentinel else _complete(config, given)
         self.settings: SharedSettings | None = None
         self.log = open_log(config, self._role_letter)
         self.migrations: Migrations | None = None
@@ -176,6 +182,8 @@ class Services:
         self._make_storage()
         self._make_cluster_side()
         self._make_serving(lines)
+        for name in overridden:
+            self.log.warning(f"Ignoring {name}, since this node's shard is durable. CONFIG SET changes it.")
 
     def new_client(self, number: int) -> Client:
         """A client without a connection."""

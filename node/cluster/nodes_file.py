@@ -31,13 +31,14 @@ from pathlib import Path
 from random import Random
 
 from gossip import nodes_conf
-from gossip.conf_format import DURABLE_MARK
+from gossip.conf_format import DURABLE_MARK, SYNCED_MARK
 from gossip.errors import NodesConfError
 from gossip.state import ClusterState
 from node.base.folder import Folder
 from node.base.platform import sync_data
 from node.cluster.disk_reserve import DiskReserve
 from node.cluster.preallocation import PreallocatedSpace
+from node.config.mode import RecordedMode
 
 SECTOR_BYTES = 512
 RETIRED_MAX = 64
@@ -49,11 +50,12 @@ class NodesFileError(Exception):
     """The file cannot be used: in use, corrupt, unreadable or unwritable; the text names it."""
 
 
-def recorded_as_cache(path: str) -> bool | None:
-    """The mode that the file records; None for a new node. `NodesFile.load` reports an unusable file."""
+def recorded_mode(path: str) -> RecordedMode | None:
+    """None for a new node. `NodesFile.load` reports an unusable file."""
     with suppress(OSError):
         if os.path.isfile(path) and (data := Path(path).read_bytes()):
-            return DURABLE_MARK.encode() not in data
+            is_cache = DURABLE_MARK.encode() not in data
+            return RecordedMode(is_cache, is_synced_copy=not is_cache and SYNCED_MARK.encode() in data)
     return None
 
 

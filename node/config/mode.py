@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from node.base.modes import CACHE_VARIABLE, IMPLIED
 from node.config.config import Config
@@ -19,6 +19,26 @@ from node.config.table import (
 )
 
 _AS_CTL_READS = {"true": "yes", "on": "yes", "1": "yes", "false": "no", "off": "no", "0": "no"}
+
+
+class RecordedMode(NamedTuple):
+    """What nodes.conf says. `is_synced_copy`: its shard counts on this node's AOF to have every write."""
+
+    is_cache: bool
+    is_synced_copy: bool
+
+
+def stay_synced(config: Config, own: Collection[Directive[Any]]) -> list[str]:
+    """Overrides those of the node's `own` directives that would make it a cache; returns their names.
+
+    A node that has joined a durable shard still has them, and would start without its data.
+    """
+    wanted = {"cache": "no", **IMPLIED["no"]}
+    given = [each for each in (CACHE, APPENDONLY, APPENDFSYNC) if each in own]
+    weaker = [each for each in given if config[each] != each.parse([wanted[each.name]])]
+    for directive in weaker:
+        config.imply(directive, wanted[directive.name])
+    return [each.name for each in weaker]
 
 
 def choose_mode(config: Config, given: Collection[Directive[Any]], was_cache: bool | None) -> None:

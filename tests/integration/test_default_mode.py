@@ -187,17 +187,21 @@ def test_a_cluster_that_redis_cli_creates_loses_nothing_and_can_shrink(bare):
 
 
 @pytest.mark.needs("redis-cli")
-def test_a_cache_that_joins_a_durable_shard_becomes_durable(bare):
+@pytest.mark.parametrize("aof", ["yes", "no"])
+def test_a_cache_that_joins_a_durable_shard_becomes_durable(bare, aof):
     with testing.Cluster(shards=1, replicas=2) as cluster:
-        primary, node = cluster.nodes[0], bare("--cluster-enabled", "yes", "--appendonly", "yes")
-        assert node.persistence() == ("cache", "yes", "everysec")
+        primary = cluster.nodes[0]
+        node = bare("--cluster-enabled", "yes", "--appendonly", aof, "--appendfsync", "everysec")
+        assert node.persistence() == ("cache", aof, "everysec")
         join = ["add-node", f"127.0.0.1:{node.port}", primary.address, "--cluster-slave"]
         subprocess.run([program("redis-cli"), "--cluster", *join], check=True, timeout=TIMEOUT_S)
         wait_until(lambda: "shard_is_in_sync:1" in node.cluster_info())
-        assert node.persistence() == ("durable", "yes", "always")
-        node.kill()
+        wait_until(lambda: node.persistence() == ("durable", "yes", "always"))
+        primary.call("SET", "k", 1)
+        for each in (node, *cluster.nodes):
+            each.kill()
         node.start()
-        assert node.persistence() == ("durable", "yes", "always")
+        assert (node.persistence(), node.client.dbsize()) == (("durable", "yes", "always"), 1)
 
 
 def test_no_node_is_durable_before_its_primary_has_an_aof():
@@ -224,7 +228,9 @@ def test_no_node_is_durable_before_its_primary_has_an_aof():
         )
 
 
-@pytest.mark.parametrize(("options", "refuses"), [((), False), (("--cache", "no", "--save", "3600 1"), True)])
+@pytest.mark.parametrize(
+    ("options", "refuses"), [((), False), (("--cache", "no", "--save", "3600 1 300 100 60 10000"), True)]
+)
 def test_a_failed_snapshot_stops_writes_only_if_save_is_given(bare, options, refuses):
     node = bare(*options)
     (node.home / "dump.rdb").mkdir()
