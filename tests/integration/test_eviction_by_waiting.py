@@ -120,10 +120,11 @@ def test_a_long_request_for_all_shards(cluster: Cluster) -> None:
     ):
         client.set("b", 1)
         before = counted_bytes(client)
-        cluster.primary_of("a").call("CLIENT", "PAUSE", 120_000)
+        paused = cluster.primary_of("a")
+        paused.call("CLIENT", "PAUSE", 120_000)
         reader.sendall(command([b"LATENCY", b"HISTOGRAM", *[bytes(1000)] * 3000]))
         wait_until(lambda: "cmdstat_latency|histogram" in client.info("commandstats"))
         client.config_set("maxmemory", before + ROOM_BYTES)
         client.set("b", 2)
         assert client.info()["evicted_keys"] == 0
-        cluster.primary_of("a").kill()
+        paused.kill()
