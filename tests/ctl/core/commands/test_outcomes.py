@@ -626,6 +626,8 @@ def test_a_takeover_does_not_guess_which_aof_is_newer(ctl: Any, create: Create) 
     ctl("stop", str(port + 1))
     send(port, "SET later kept", "SET last kept", "WAIT 1 0")
     ctl("stop")
+    for snapshot in ctl.directory.glob("*/dump.rdb"):  # these have the positions, and a crash leaves none
+        snapshot.unlink()
     ctl("start", str(port + 1), str(port + 2), "--timeout=1", status=None)
     wait_until(lambda: send(port + 1, "DBSIZE") and send(port + 2, "DBSIZE"), not_yet=(RedisError,))
     assert "may have newer data" in " ".join(ctl("failover", str(port + 1), "--takeover", status=2).split())
