@@ -63,13 +63,12 @@ class SavePoints(ValueKind[tuple[SavePoint, ...]]):
         self,
         name: bytes,
         value: tuple[SavePoint, ...],
-        _default: tuple[SavePoint, ...],
+        default: tuple[SavePoint, ...],
         /,
     ) -> list[FileLine]:
-        # Always written: any `save` line in a file turns the defaults off, so the lines must be complete.
-        return [FileLine(b"%s %d %d" % (name, *point), True) for point in value] or [
-            FileLine(name + b' ""', True)
-        ]
+        # All or none, since any `save` line turns the defaults off. Equal points may have been given.
+        lines = [FileLine(b"%s %d %d" % (name, *point), value is not default) for point in value]
+        return lines or [FileLine(name + b' ""', True)]
 
     def describe(self) -> str:
         return 'pairs of seconds and changes, or ""'

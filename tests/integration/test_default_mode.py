@@ -97,6 +97,7 @@ def test_a_rewritten_file_keeps_the_mode_and_suits_redis(bare, tmp_path):
         node.start()
         assert node.persistence() == wanted
         assert "\ncache " not in conf.read_text()
+        assert "\nsave " not in conf.read_text(), "the default points would then count as given"
 
 
 def test_a_node_is_a_cache_until_its_first_aof_is_written(bare):
