@@ -34,7 +34,7 @@ def stay_synced(config: Config, own: Collection[Directive[Any]]) -> list[str]:
     A node that has joined a durable shard still has them, and would start without its data.
     """
     wanted = {"cache": "no", **IMPLIED["no"]}
-    given = [each for each in (CACHE, APPENDONLY, APPENDFSYNC) if each in own]
+    given = [each for each in own if each.name in wanted]
     weaker = [each for each in given if config[each] != each.parse([wanted[each.name]])]
     for directive in weaker:
         config.imply(directive, wanted[directive.name])
