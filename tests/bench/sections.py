@@ -71,7 +71,7 @@ CORNERS = {
     "DBSIZE": "DBSIZE",
     "CONFIG SET timeout 0": "CONFIG SET",
 }
-WORST_COUNT = 6
+WORST_COUNT = 5
 
 
 def rows(table: Table, names: Iterable[str]) -> Table:
@@ -159,7 +159,7 @@ def shown(section: str, tables: list[Table]) -> Iterator[tuple[str, Table | str]
             wait = [f"another client's longest wait, in {len(last) - 1} costly requests", longest]
             yield section, columns([*queries, wait], {0: "", 1: "server CPU, ms"})
         case "import":
-            yield section, [head, *(cells for cells in body if "hashes" not in cells[0])]
+            yield section, [head, *(cells for cells in body if "mixed" in cells[0])]
         case _:
             yield section, first
 
