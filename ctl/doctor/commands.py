@@ -54,9 +54,9 @@ def command(
 ) -> None:
     """Compare a running cluster with the production checklist.
 
-    Checks memory limits, persistence, passwords, replication, evictions, slow commands, big and hot keys.
-    Each finding says what is wrong, why it matters and what to do. Errors and warnings are problems;
-    --fail-on error ignores warnings. No node is changed.
+    Checks memory limits, persistence, passwords, certificates, replication, evictions, slow commands, big
+    and hot keys. Each finding says what is wrong, why it matters and what to do. Errors and warnings are
+    problems; --fail-on error ignores warnings. No node is changed.
     """
     where = target(addr, directory, user, password)
     examination = run(lambda: _examine(where, sample))

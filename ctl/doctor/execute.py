@@ -9,7 +9,7 @@ Sources: the pages of SLOWLOG GET, COMMANDLOG GET and ACL GETUSER.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -72,7 +72,7 @@ async def _slot_loads(
 
 async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
     begun_s = trio.current_time()
-    now, slow, requests, replies, user, threads, replication, stats = await fleet.pipeline(
+    now, slow, requests, replies, user, threads, tls, replication, stats = await fleet.pipeline(
         view.address,
         [
             ("TIME",),
@@ -81,6 +81,7 @@ async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
             ("COMMANDLOG", "GET", LOGGED_ENTRIES, "large-reply"),
             ("ACL", "GETUSER", "default"),
             ("INFO", "threads"),
+            ("INFO", "tls"),
             ("INFO", "replication"),
             ("INFO", "stats"),
         ],
@@ -94,8 +95,19 @@ async def _vitals(fleet: Fleet, view: NodeView, facts: NodeFacts) -> NodeVitals:
         elapsed_s = trio.current_time() - begun_s
         rate = written_bytes_per_s(replication, later[0], elapsed_s)
         commands = commands_per_s(stats, later[1], elapsed_s)
-    of_threads = parse_info(threads.decode(errors="replace")) if isinstance(threads, bytes) else {}
-    return NodeVitals(is_open(user, facts), slow_commands(slow, now_ms), large, rate, of_threads, commands)
+    return NodeVitals(
+        is_open(user, facts),
+        slow_commands(slow, now_ms),
+        large,
+        rate,
+        _fields(threads),
+        commands,
+        _fields(tls),
+    )
+
+
+def _fields(info: Reply) -> Mapping[str, str]:
+    return parse_info(_bytes(info).decode(errors="replace"))
 
 
 def written_bytes_per_s(before: Reply, after: Reply, elapsed_s: float) -> float | None:

@@ -81,6 +81,11 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "the archive of changes is {{ $value | humanizeDuration }} behind", runbook: "docs/runbook.md#shoalarchivebehind"}
+      - alert: ShoalCertificateExpires
+        expr: redis_tls_cert_expires_in_seconds < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "the {{ $labels.cert }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left", runbook: "docs/runbook.md#shoalcertificateexpires"}
       - alert: ShoalConnectionsRejected
         expr: increase(redis_rejected_connections_total[5m]) > 0
         for: 0m

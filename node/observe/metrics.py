@@ -18,7 +18,7 @@ from node.registry.registry import CommandTable
 
 PREFIX = "redis_"
 MY_SLOTS = "cluster_my_slots"
-_SECTIONS = ("server", "clients", "memory", "persistence", "stats", "replication", "cpu", "cluster")
+_SECTIONS = ("server", "clients", "memory", "persistence", "stats", "replication", "cpu", "cluster", "tls")
 
 _GAUGES = {
     "uptime_in_seconds": "uptime_in_seconds",
@@ -149,6 +149,7 @@ class NodeMetrics:
         yield from self._commands()
         yield from self._databases()
         yield from _replication(fields)
+        yield _certificates(fields)
         yield from self._slow()
 
     def _commands(self) -> Iterator[str]:
@@ -227,6 +228,15 @@ def _replication(fields: Mapping[str, object]) -> Iterator[str]:
         ("master_sync_in_progress", "master_sync_in_progress"),
     ):
         yield gauges(PREFIX + metric, "INFO replication.", [(primary, _number(fields[name]))])
+
+
+def _certificates(fields: Mapping[str, object]) -> str:
+    left = [
+        (labels(cert=name), _number(fields[f"tls_{name}_cert_expires_in_seconds"]))
+        for name in ("server", "client", "ca")
+        if fields[f"tls_{name}_cert_serial"] != "none"
+    ]
+    return gauges(PREFIX + "tls_cert_expires_in_seconds", "INFO tls.", left)
 
 
 def _number(value: object) -> str:

@@ -27,7 +27,7 @@ from node.config.directive import ConfigError, Directive
 from node.observe.info import Fields
 from node.observe.log import Log
 from node.resp.stream import TlsClient, reason_of
-from node.tls.certificates import names_of, read_certificate
+from node.tls.certificates import Certificate, names_of, read_certificate
 from node.tls.socket import TlsSocket
 
 _FOLLOWED: tuple[Directive[int] | Directive[bool] | Directive[str], ...] = (
@@ -94,6 +94,7 @@ class Tls:
         self._config = config
         self._log = log
         self.contexts: Contexts | None = None
+        self._loaded: dict[str, Certificate] = {}  # the files may have been replaced since
         self._files: list[object] = []  # the files' state at the last load, successful or not
         self._seconds = 0  # since the files were last checked
         config.on_change_of(_FOLLOWED, self._follow)
@@ -102,6 +103,11 @@ class Tls:
         """Builds the contexts; called at start. Raises TlsError."""
         self.contexts = make_contexts(self._config) if self._is_wanted() else None
         self._files = self._stat_files()
+        self._loaded = {}
+        for name, directive in _REPORTED.items():
+            if self.contexts and (path := self._config[directive]):
+                with suppress(OSError, ValueError):
+                    self._loaded[name] = read_certificate(self._config.resolve(path))
 
     def _is_wanted(self) -> bool:
         config = self._config
@@ -155,14 +161,10 @@ class Tls:
 
     def info(self) -> Fields:
         """The fields of INFO tls, as in Valkey 9.1."""
-        for name, directive in _REPORTED.items():
-            path = self._config[directive]
-            serial, left_s = "none", 0
-            if path:
-                with suppress(OSError, ValueError):
-                    found = read_certificate(self._config.resolve(path))
-                    serial, left_s = found.serial, int(found.expires_s - time.time())
-            yield f"tls_{name}_cert_serial", serial
+        for name in _REPORTED:
+            found = self._loaded.get(name)
+            left_s = int(found.expires_s - time.time()) if found else 0
+            yield f"tls_{name}_cert_serial", found.serial if found else "none"
             yield f"tls_{name}_cert_expires_in_seconds", left_s
 
     # Connections

@@ -169,6 +169,24 @@ tests:
               runbook: docs/runbook.md#shoalcachepushedout
       - {{eval_time: 22m, alertname: ShoalCachePushedOut}}
 """
+A_CERTIFICATE = """
+rule_files: [{rules}]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {{series: 'redis_tls_cert_expires_in_seconds{{instance="a",cert="server"}}', values: 86400x9 9e6x9}}
+      - {{series: 'redis_tls_cert_expires_in_seconds{{instance="a",cert="ca"}}', values: 9e6x19}}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: ShoalCertificateExpires
+        exp_alerts:
+          - exp_labels: {{severity: warning, instance: a, cert: server}}
+            exp_annotations:
+              summary: the server certificate of a has 1d 0h 0m 0s left
+              runbook: docs/runbook.md#shoalcertificateexpires
+      - {{eval_time: 12m, alertname: ShoalCertificateExpires}}
+"""
 
 
 def run_rule_tests(tests: str, root: Path, tmp_path: Path) -> None:
@@ -195,3 +213,7 @@ def test_a_queue_that_pushes_the_cache_out_is_reported(root: Path, tmp_path: Pat
 
 def test_spares_and_witnesses_fire_no_alert_but_a_member_does(root: Path, tmp_path: Path) -> None:
     run_rule_tests(A_SPARE, root, tmp_path)
+
+
+def test_a_certificate_that_expires_soon_is_reported_until_it_is_renewed(root: Path, tmp_path: Path) -> None:
+    run_rule_tests(A_CERTIFICATE, root, tmp_path)

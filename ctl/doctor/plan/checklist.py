@@ -23,7 +23,7 @@ from ctl.health.plan.findings.finding import SEVERITIES, Check, Finding
 from ctl.roles.plan.durable import CONFIRMED
 from ctl.roles.plan.modes import DISK_FACTOR, TO_DURABLE, small_disks
 from ctl.snapshot import Member, keys_by_database
-from ctl.text import listed
+from ctl.text import listed, span
 
 __all__ = ["CHECKLIST", "diagnose"]
 
@@ -33,6 +33,17 @@ SET_PASSWORD = "ctl cluster set-config --stdin requirepass"
 UNLIMITED = ["0", "0", "0"]
 LIMITED_CLASSES = {"slave": "replica", "replica": "replica", "pubsub": "pubsub"}
 LOOPBACK = ("127.", "::1", "localhost")
+EXPIRES_SOON_S = 14 * 86_400  # as in the alert ShoalCertificateExpires
+ROTATE = "ctl cluster rotate-certificates"
+CERTIFICATES = {
+    "server": ("certificate", f"{ROTATE} --new-cert FILE --new-key FILE"),
+    "client": (
+        "client certificate",
+        "ctl cluster set-config tls-client-cert-file FILE tls-client-key-file FILE",
+    ),
+    "ca": ("CA certificate", f"{ROTATE} --new-cacert FILE --new-cert FILE --new-key FILE"),
+}
+"""What each certificate of INFO tls is called, and how to renew it."""
 
 
 def diagnose(examination: Examination) -> list[Finding]:
@@ -265,6 +276,27 @@ def bus_protection(examination: Examination) -> Iterator[Finding]:
             )
 
 
+def certificates(examination: Examination) -> Iterator[Finding]:
+    for kind, (name, renewal) in CERTIFICATES.items():
+        expiring: dict[Member, int] = {}
+        for member in examination.answering():
+            tls = examination.vitals_of(member).tls
+            left_s = int(tls.get(f"tls_{kind}_cert_expires_in_seconds", 0))
+            if tls.get(f"tls_{kind}_cert_serial", "none") != "none" and left_s < EXPIRES_SOON_S:
+                expiring[member] = left_s
+        if expiring:
+            first_s = min(expiring.values())
+            yield Finding(
+                "warning" if first_s > 0 else "error",
+                "certificate-expiry",
+                f"the {name} of {everywhere(examination, list(expiring))} "
+                + (f"expires in {span(first_s)}" if first_s > 0 else "has expired"),
+                "With an expired certificate, new TLS connections fail, also between nodes.",
+                ids(list(expiring)),
+                renewal,
+            )
+
+
 def _takes_strangers(examination: Examination, member: Member) -> bool:
     return examination.directive(member, "protected-mode") == "no" and not _loopback_only(
         examination.directive(member, "bind")
@@ -370,6 +402,7 @@ CHECKS: tuple[Check, ...] = (
 CHECKLIST: tuple[ChecklistItem, ...] = (
     access,
     bus_protection,
+    certificates,
     persistence,
     durability,
     disk_space,

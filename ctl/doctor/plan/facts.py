@@ -43,6 +43,7 @@ class NodeVitals:
     `written_bytes_per_s`: how fast the replication stream grew while the node was examined.
     `threads`: the fields of INFO threads.
     `commands_per_s`: how many commands a primary ran while it was examined.
+    `tls`: the fields of INFO tls.
     """
 
     open_default_user: bool | None = None
@@ -51,6 +52,7 @@ class NodeVitals:
     written_bytes_per_s: float | None = None
     threads: Mapping[str, str] = field(default_factory=dict)
     commands_per_s: float | None = None
+    tls: Mapping[str, str] = field(default_factory=dict)
 
 
 NO_VITALS = NodeVitals()

@@ -176,3 +176,11 @@ def test_a_node_that_does_not_confirm_among_others(clusters: Any) -> None:
     inspection = Inspection(clusters.build(*clusters.three_shards()), facts)
     found = {finding.code: finding for finding in diagnose(Examination(inspection, {}))}
     assert found["partly-durable"].nodes == (clusters.node_id("b"),)
+
+
+def test_an_expired_certificate_is_an_error_and_an_absent_one_is_no_finding(found: Found) -> None:
+    absent = {"tls_client_cert_serial": "none", "tls_client_cert_expires_in_seconds": "0"}
+    assert found(tls=absent) == {}
+    [finding] = found(tls={"tls_ca_cert_serial": "01", "tls_ca_cert_expires_in_seconds": "-5"}).values()
+    assert (finding.severity, finding.text.endswith("has expired")) == ("error", True)
+    assert "--new-cacert" in finding.action
