@@ -37,7 +37,11 @@ from ctl.memory.render import document, print_scan, scan_progress
 )
 @click.option("--separator", default=":", show_default=True, help="What separates the parts of a key's name.")
 @click.option(
-    "--depth", default=1, type=click.IntRange(1, 16), show_default=True, help="How many parts make a prefix."
+    "--depth",
+    default=1,
+    type=click.IntRange(1, 16),
+    show_default=True,
+    help="How many parts make a prefix, not counting leading ones that are empty or numbers.",
 )
 @click.option(
     "--elements",

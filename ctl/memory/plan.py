@@ -10,6 +10,7 @@ small ones, and the error of its figure has a known bound.
 from __future__ import annotations
 
 import heapq
+import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -85,11 +86,13 @@ class PrefixUsage(Usage):
 
 class PrefixCounter:
     """Usage by prefix: a name up to its `depth`th separator, or to its last if it has fewer. The prefix of a
-    name without a separator is empty.
+    name without a separator is empty. Leading parts that are empty or numbers, such as the version in
+    Django's `:1:page:…`, do not say what a key is for, so they do not count towards `depth`.
     """
 
     def __init__(self, separator: bytes = b":", depth: int = 1, capacity: int = PREFIXES_KEPT) -> None:
         self._separator = separator
+        self._nameless = re.compile(rb"(?:\d*?%b)*+" % re.escape(separator))
         self._depth = depth
         self._capacity = capacity
         self._table: dict[bytes, PrefixUsage] = {}
@@ -98,7 +101,8 @@ class PrefixCounter:
     def usage_of(self, name: bytes) -> Usage:
         """The totals to which a key of this name belongs."""
         head = name[:LONGEST_PREFIX_BYTES]
-        prefix = head[: len(head) - len(head.split(self._separator, self._depth)[-1])]
+        named = self._nameless.sub(b"", head, count=1)
+        prefix = head[: len(head) - len(named.split(self._separator, self._depth)[-1])]
         if prefix not in self._table:
             if len(self._table) >= self._capacity:
                 self._drop_half()
