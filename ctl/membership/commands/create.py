@@ -35,6 +35,7 @@ from ctl.roles.plan.durable import durable_directives
 from ctl.roles.plan.voters import check_write_alone
 from ctl.slots.plan.one_shard import NODES, ONE_SHARD, PROXY_PORT
 from ctl.snapshot import Address
+from ctl.text import count
 
 LOCAL_ONLY = (
     "nodes",
@@ -60,6 +61,7 @@ def _witness(text: str | Address) -> str | Address:
 @click.command("create", cls=CreateVerb, example="ctl cluster create --nodes 6 --replicas 1")
 @click.argument("addresses", nargs=-1, type=address, metavar="[HOST:PORT]...")
 @click.option("--nodes", default=6, type=click.IntRange(1, 1000), show_default=True, help="Nodes to start.")
+@click.option("--shards", type=click.IntRange(1, 1000), help="Primaries, each with its --replicas.")
 @click.option("--replicas", default=1, type=click.IntRange(0, 100), show_default=True, help="Per primary.")
 @click.option("--base-port", type=int, help="First port.  [default: 7000, or where ports are free]")
 @directory_option
@@ -114,6 +116,7 @@ def command(
     ctx: click.Context,
     /,
     addresses: tuple[Address, ...],
+    shards: int | None,
     replicas: int,
     voters: bool | None,
     witness: str | Address | None,
@@ -141,6 +144,8 @@ def command(
     directives = ctx.meta.get(DIRECTIVES, [])
     opts = CreateOptions(timeout, if_missing, yes, as_json, voters, witness is not None)
     _check_witness(witness, addresses, voters=voters)
+    if shards is not None:
+        local_options["nodes"], replicas = _shape(ctx, shards)
     if addresses:
         _reject_local_options(ctx, directives)
         makes_cache = is_given(ctx, "cache") or voters is False  # the variable is for new nodes only
@@ -161,6 +166,25 @@ def command(
             spec.node_count, durable=local_options["durable"] or not local_options["cache"], voters=voters
         )
     make_local(spec, opts, note, named=needs_directory())
+
+
+def _shape(ctx: click.Context, shards: int) -> tuple[int, int]:
+    """The nodes, and the replicas of each primary, for --shards. Raises UsageError if options disagree."""
+    if ctx.params["one_shard"] and shards > 1:
+        raise UsageError(
+            f"--one-shard and --shards {shards} are mutually exclusive", "Give only one of them."
+        )
+    nodes = len(ctx.params["addresses"]) or (ctx.params["nodes"] if is_given(ctx, "nodes") else 0)
+    replicas = ctx.params["replicas"]
+    if nodes and not is_given(ctx, "replicas"):
+        replicas = max(0, nodes // shards - 1)
+    needed = shards * (replicas + 1)
+    if nodes not in (0, needed):
+        raise UsageError(
+            f"--shards {shards} with --replicas {replicas} takes {count(needed, 'node')}, not {nodes}",
+            "Change the number of nodes, or leave out --shards.",
+        )
+    return needed, replicas
 
 
 def _nodes_of_one_shard(ctx: click.Context) -> int:

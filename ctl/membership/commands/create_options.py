@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -13,7 +14,7 @@ from ctl.core.commands.common import (
     Verb,
 )
 from ctl.errors import UsageError
-from ctl.local.execute.node_conf import Directive, unquoted
+from ctl.local.execute.node_conf import OWN_DIRECTIVES, Directive, unquoted
 from ctl.roles.plan.durable import durable_directives
 from ctl.roles.plan.modes import (
     cache_note,
@@ -34,7 +35,18 @@ class CreateVerb(Verb):
             at = args.index("--")
             ctx.meta[DIRECTIVES] = args[at + 1 :]
             args = args[:at]
-        return super().parse_args(ctx, args)
+        try:
+            return super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            from node.config.table import BY_NAME  # only this mistake pays for the import
+
+            name = error.option_name.removeprefix("--")
+            if os.fsencode(name) not in BY_NAME or name in OWN_DIRECTIVES:
+                raise
+            example = f"{ctx.command_path} -- --{name} VALUE"
+            raise click.UsageError(
+                f"--{name} is a directive, so it goes after --: `{example}`", ctx
+            ) from None
 
 
 @dataclass(frozen=True, slots=True)
