@@ -52,6 +52,7 @@ CLUSTER_SECTIONS = {
         "explain": "Explain where a key or slot is, or the state of a node.",
         "hot-keys": "Track which keys cost most.",
         "memory": "Show where the memory goes.",
+        "targets": "Print the nodes' metrics addresses for Prometheus.",
     },
     "Scale and repair": {
         "add-node": "Add a node, or start a new one.",

@@ -1,0 +1,1 @@
+"""`ctl cluster targets`: where Prometheus finds the nodes' metrics."""
