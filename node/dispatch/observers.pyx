@@ -31,6 +31,7 @@ from node.registry.command cimport ADMIN, Command
 
 from functools import partial
 
+from node.client.origin import origin_of
 from node.observe.redaction import redacted
 
 
@@ -130,6 +131,8 @@ cdef class Observers:
         append(line, b" ", 1)
         if call.client.in_script:
             append(line, b"lua", 3)
+        elif call.client.origin_id:
+            _append_origin(line, call.client)
         else:
             append(line, bytes_data(call.client.address), bytes_len(call.client.address))
         append(line, b"]", 1)
@@ -151,6 +154,11 @@ cdef inline void _count_calls(Command command, Client client, int64_t elapsed_ns
         add_count(&command.counts.internal_ns, elapsed_ns)
     elif client.origin_id and not client.in_unit:  # the commands of a transaction or a script count where they run
         add_count(&command.counts.internal, calls)
+
+
+cdef void _append_origin(Buffer* line, Client client) noexcept with gil:
+    cdef bytes address = origin_of(client)[0]
+    append(line, bytes_data(address), bytes_len(address))
 
 
 cdef list _viewed(Call call):

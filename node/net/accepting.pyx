@@ -15,6 +15,7 @@ from node.net.connections cimport Connections
 from node.net.system cimport ADDRESS_BYTES_MAX, accept_connection, has_connection, local_address_of, send_parts
 
 from node.client.locality import is_local
+from node.client.origin import LinkedClient
 
 AT_MAX_CLIENTS = b"-ERR max number of clients reached\r\n"
 
@@ -123,7 +124,7 @@ cdef class Admission:
 
     def connect_link(self, stream, int64_t origin_id):
         """Makes the client at the far end of a link between nodes. The caller must log it in."""
-        cdef Client client = Client(next(self._loop.dispatcher.clients.next_ids), self._databases, self._changes, self._served)
+        cdef Client client = LinkedClient(next(self._loop.dispatcher.clients.next_ids), self._databases, self._changes, self._served)
         client.origin_id, client.parser.max_bulk_bytes = origin_id, self.max_bulk_bytes
         self._loop.attach(client, -1, stream)
         self._loop.dispatcher.clients.add(client)

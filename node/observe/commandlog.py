@@ -16,6 +16,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from node.client.client import Client
+from node.client.origin import origin_of
 from node.config import table as directives
 from node.config.config import Config
 from node.config.directive import Directive
@@ -63,7 +64,7 @@ class CallLog:
             config[directives.SLOWLOG_ENTRY_MAX_STRING_LEN],
         )
         at_us = time.time_ns() // 1000
-        entry = LoggedCall(self.next_id, at_us, cost, args, client.address, client.name, client.from_primary)
+        entry = LoggedCall(self.next_id, at_us, cost, args, *origin_of(client), client.from_primary)
         self._calls.appendleft(entry)
         self.next_id += 1
         while len(self._calls) > config[self._max_len]:

@@ -1,7 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The *introduction* that opens a native link, and the client that it gets at the far end.
 
-It has a head and the user's name. On a trunk with a `challenge`, proofs follow (`node.proxy.peers.former_login`).
+It has a head, the user's name and the client's origin (`node.client.origin`). On a trunk with a `challenge`, proofs
+take the origin's place (`node.proxy.peers.former_login`).
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint64_t
@@ -21,6 +22,9 @@ cdef enum:  # the offsets in the head; numbers are big-endian
     NO_EVICT = 14
     NAME_BYTES = 15
     HEAD_BYTES = 19
+
+cdef enum:
+    CLIENT_NAME_BYTES_MAX = 256
 
 
 cdef class Introductions:
@@ -43,7 +47,9 @@ cdef class Introductions:
         _put(head, DATABASE, IS_RESP3, database)
         _put(head, NAME_BYTES, HEAD_BYTES, len(name))
         cdef bytes plain = (<char*> head)[:HEAD_BYTES] + name
-        user = None if trunk is None or not trunk.challenge else self._acl.users.get(name)
+        if trunk is None or not trunk.challenge:
+            return b" ".join((plain + client.name[:CLIENT_NAME_BYTES_MAX], client.address))
+        user = self._acl.users.get(name)
         if user is None or (_is_open(user) and not client.password_hash):
             return plain
         return plain + self.proofs(trunk, client, user)
@@ -67,6 +73,8 @@ cdef class Introductions:
         self._acl.become(client, user, True)
         client.name, client.db, stream.on_signal = LINK_NAME, client.databases[database], self._release
         client.no_touch, client.no_evict = head[NO_TOUCH] != 0, head[NO_EVICT] != 0
+        if trunk is None or not trunk.challenge:
+            (<object> client).origin = introduction[end:]
         if head[IS_RESP3]:
             client.speak(RESP3)
         if trunk is None:

@@ -24,21 +24,22 @@ cdef class PooledSession(RequestOrder):
     cdef readonly list closers
     cdef public object tracker
     cdef object _login
+    cdef bytes _name  # the client's, which a link gives to its node when it opens
     cdef dict _pools  # by login, without its password
 
     def choose_pool(self):
-        """Links that watch or track keys outlast a SELECT, a new password and the like."""
+        """Links that watch or track keys outlast a SELECT, a new name or password and the like."""
         cdef Client client = self.client
         cdef tuple tracking = () if client.tracked is None else tracking_of(client)
         cdef tuple state = (client.protocol, client.db.index, client.no_touch, client.no_evict, tracking)
         login, self.is_stale = tuple.__new__(Login, (client.user, client.plain_password) + state), False
-        if login == self._login:
+        if login == self._login and client.name == self._name:
             return
         if self._login is not None and not ((tracking or self.watch is not None) and self._login.is_like(login)):
             self.close_pools()
         for pool in self._pools.values():
             pool.login = pool.login._replace(secret=login.secret)
-        self._login, key = login, (client.user, state)
+        self._login, self._name, key = login, client.name, (client.user, state)
         if key not in self._pools:
             self._pools[key] = self.tracking_pool(login) if tracking else LinkPool(self.deps.links, login, None, client)
         self.pool = <ReadyLinks?> self._pools[key]
