@@ -24,7 +24,7 @@ _NO_AOF = b"ERR WAITAOF cannot be used when numlocal is set but appendonly is di
 
 @command(
     b"BGREWRITEAOF", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
-    needs=Aof, complexity="O(1)", route=Route.ONE_NODE,
+    needs=Aof, complexity="O(1)", route=Route.SESSION,
 )  # fmt: skip
 def bgrewriteaof(aof: Aof, _client: Client, _argv: list[bytes]) -> bytes:
     """Rewrites the append-only file in the background."""

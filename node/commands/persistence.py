@@ -31,7 +31,7 @@ _ANOTHER_SNAPSHOT = (  # Redis's text, which clients match
 
 @command(
     b"SAVE", arity=1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI,
-    complexity="O(N), N: keys", needs=SnapshotSaver, route=Route.ONE_NODE,
+    complexity="O(N), N: keys", needs=SnapshotSaver, route=Route.SESSION,
 )  # fmt: skip
 def save(saving: SnapshotSaver, _client: Client, _argv: list[bytes]) -> bytes:
     """Saves the data set to disk, blocking all clients."""
@@ -44,7 +44,7 @@ def save(saving: SnapshotSaver, _client: Client, _argv: list[bytes]) -> bytes:
 
 @command(
     b"BGSAVE", arity=-1, group="server", since="1.0.0", flags=ADMIN | NOSCRIPT | NO_ASYNC_LOADING,
-    complexity="O(1)", needs=(SnapshotSaver, Snapshots), route=Route.ONE_NODE,
+    complexity="O(1)", needs=(SnapshotSaver, Snapshots), route=Route.SESSION,
 )  # fmt: skip
 def bgsave(saving: SnapshotSaver, snapshots: Snapshots, client: Client, argv: list[bytes]) -> bytes:
     """Saves the data set to disk in the background."""

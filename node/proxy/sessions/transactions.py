@@ -51,12 +51,12 @@ def plan_watch(session: BaseSession, scatter: Scatter) -> None:
     """Raises CommandError."""
     watch, keys = session.watch or WatchedKeys(), scatter.keys()
     is_refused = not session.spans_slots() and len({*watch.links, *keys.values()}) > 1
-    if is_refused and not _one_shard_allows(session):
+    if is_refused and not one_shard_allows(session):
         raise across_slots([*watch.keys, *keys], lacks_support=True)
     scatter.plan_watch(partial(_record, session, watch))
 
 
-def _one_shard_allows(session: BaseSession) -> bool:
+def one_shard_allows(session: BaseSession) -> bool:
     """Whether `cluster-one-shard` allows what is about to be refused. If so, counts the request."""
     policy = session.client.db.policy
     if policy.is_one_shard:
@@ -94,7 +94,7 @@ def plan_exec(session: BaseSession, scatter: Scatter, slot: int | None) -> None:
     """
     watch, is_sharded = session.watch, session.client.db.only_slot < 0
     has_one_slot = watch is not None and slot is not None and len({slot, *watch.links} - {_NO_SLOT}) == 1
-    if not (has_one_slot or (is_sharded and session.spans_slots()) or _one_shard_allows(session)):
+    if not (has_one_slot or (is_sharded and session.spans_slots()) or one_shard_allows(session)):
         raise across_slots([*(watch.keys if watch else ()), *scatter.keys()], lacks_support=is_sharded)
     check = None
     if watch is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -61,6 +61,7 @@ SPANNING = {
     ),
     "databases": (
         "MOVE a 1",
+        "COPY b c DB 1",
         "SELECT 1",
         "RENAME a b",
         "EVAL redis.call('SELECT',0)~return~redis.call('GET','b') 0",
@@ -295,3 +296,22 @@ def contents(server: Server) -> dict[bytes, Any]:
         key: ask(client, reads.get(client.call("TYPE", key), "TYPE {}").format(key.decode()))
         for key in client.call("KEYS", "*")
     }
+
+
+@pytest.mark.parametrize("port", ["primary's proxy", "replica's proxy"])
+def test_the_primary_saves_for_a_proxy_port(free_port: Callable[[], int], port: str) -> None:
+    with running(free_port, appendonly="yes") as shard, closing(shard.connect(port)) as client:
+        dump = shard.primary.directory / "dump.rdb"
+
+        def is_idle() -> bool:
+            return b"_in_progress:1" not in client.call("INFO", "persistence")
+
+        wait_until(is_idle)
+        assert ask(client, "SET first 1", "SAVE") == [b"OK", b"OK"]
+        assert b"first" in dump.read_bytes()
+        assert ask(client, "SET second 2", "BGSAVE") == [b"OK", b"Background saving started"]
+        wait_until(lambda: b"second" in dump.read_bytes() and is_idle())
+        assert ask(client, "BGREWRITEAOF") == [b"Background append only file rewriting started"]
+        assert counted(client) == 3
+        shard.switch("no")
+        assert "Use ctl, or the node's own port" in ask(client, "BGSAVE")[0]

@@ -67,6 +67,7 @@ ARGUMENTS = {
     **dict.fromkeys(("SCRIPT|FLUSH", "FUNCTION|FLUSH", "FLUSHDB", "FLUSHALL"), ""),
 }
 FOR_CLUSTER_CLIENTS = {"CLUSTER|INFO", "CLUSTER|SHARDS", "CLUSTER|SLOTS", "READONLY", "READWRITE"}
+FOR_ONE_SHARD = {"SAVE", "BGSAVE", "BGREWRITEAOF"}
 UNORDERED = {"KEYS", "TS.QUERYINDEX", "TS.MGET", "TS.MRANGE", "TS.MREVRANGE"}
 # Two single servers would differ too, so only the types of the replies are compared.
 OF_ONE_SERVER = (
@@ -118,7 +119,7 @@ def test_every_command_is_whole_or_refused(cluster, start_single, node, protocol
             is_right = ask(connect_single(), name) == reply
         elif name == "SWAPDB":
             is_right = "use a server with cluster-enabled no" in reply
-        elif route == Route.ONE_NODE:
+        elif route == Route.ONE_NODE or (name in FOR_ONE_SHARD and run is alone):
             is_right = "Use ctl, or the node's own port" in reply
         elif route == Route.CLUSTER_ONLY:
             is_right = reply == "-ERR This instance has cluster support disabled"
