@@ -53,6 +53,7 @@ CLUSTER_SECTIONS = {
         "hot-keys": "Track which keys cost most.",
         "memory": "Show where the memory goes.",
         "targets": "Print the nodes' metrics addresses for Prometheus.",
+        "audit": "Show who changed what, oldest first.",
     },
     "Scale and repair": {
         "add-node": "Add a node, or start a new one.",

@@ -18,6 +18,7 @@ from node.config.config import Config
 from node.dataset.changes import Changes
 from node.dataset.database import Database, Policy
 from node.net.loop import EventLoop
+from node.observe.audit import AuditLog
 from node.observe.internal_errors import InternalErrors
 from node.observe.log import Log
 from node.observe.stats import Stats
@@ -29,6 +30,7 @@ class NodeContext:
 
     config: Config
     log: Log
+    audit: AuditLog
     errors: InternalErrors
     clock: Clock
     stats: Stats
@@ -51,6 +53,7 @@ def create_context(config: Config, log: Log, clock: Clock, loop: EventLoop) -> N
     return NodeContext(
         config=config,
         log=log,
+        audit=AuditLog(log),
         errors=errors,
         clock=clock,
         stats=stats,

@@ -848,5 +848,6 @@ class Services:
             self.policy,
             self.cron,
             self.log,
+            self.context.audit,
             self.faults,
         ]

@@ -55,6 +55,7 @@ from node.base.clock import Clock
 from node.base.errors import CommandError
 from node.base.faults import Faults
 from node.base.integers import INT64_MAX
+from node.cluster.auditing import ClusterAudit
 from node.cluster.bus import Bus
 from node.cluster.durability import Durability
 from node.cluster.host import DataHost, count_keys, history_of, linked_keys
@@ -195,6 +196,7 @@ class Cluster:
         self._dropped_type = -1  # see `drop_type`
         self.router = Router(self.core, context, reservations, count_keys, linked_keys)
         self.one_shard = OneShard(context, state)
+        self.audit = ClusterAudit(context, state)
         context.config.on_change_of(FOLLOWED, self._settings_changed)
         context.config.store(directives.CLUSTER_LAST_BACKUP, state.last_backup or ())
         context.config.on_change(directives.CLUSTER_LAST_BACKUP, self._record_backup)
@@ -576,11 +578,13 @@ class Cluster:
                 self._routes_changed()
             case Log(level=level, text=text):
                 getattr(self._log, level.value)(text)
-            case FollowPrimary(host=host, port=port, data_age_ms=data_age_ms):
+            case FollowPrimary(node_id=node_id, host=host, port=port, data_age_ms=data_age_ms):
+                self.audit.follows(node_id)
                 self._replication.follow(host, port, data_age_ms)
             case BecomePrimary(expects_replicas=expects_replicas):
                 self._replication.primary.keeps_backlog = self.core.record is not None
                 self._replication.promote(expects_replicas=expects_replicas)
+                self.audit.promoted()
             case StartHistory():
                 self._replication.start_history()
             case AdoptMinimum(copies=copies):

@@ -25,6 +25,7 @@ _HELP = (
     "ADDSLOTS <slot> [<slot> ...]", "    Assign slots to this node.",
     "ADDSLOTSRANGE <first> <last> [<first> <last> ...]", "    Assign ranges of slots to this node.",
     "CANCELSLOTMIGRATIONS [ALL]", "    Cancel all outgoing atomic slot migrations.",
+    "AUDIT", "    The latest changes that this node has recorded, and their authors.",
     "BUMPEPOCH", "    Give this node a new config epoch, higher than all others.",
     "COUNT-FAILURE-REPORTS <node-id>", "    How many voters report the node as failing.",
     "COUNTKEYSINSLOT <slot>", "    How many keys this node has in the slot.",

@@ -13,6 +13,7 @@ from node.base.faults import FOR_MS_MAX, Faults
 from node.base.integers import parse_integer
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.origin import author_of
 from node.client.registry import Clients
 from node.commands.cluster_access import ClusterAccess
 from node.config.table import CLUSTER_ARCHIVED_UNTIL, CLUSTER_LAST_BACKUP
@@ -132,9 +133,11 @@ def failover(access: ClusterAccess, log: Log, client: Client, argv: list[bytes])
         args.clear()
     if args:
         raise CommandError(SYNTAX)
+    cluster.audit.failover_requested("the primary's shutdown" if client.from_primary else author_of(client))
     try:
         cluster.order(lambda core, now_ms: core.failover(mode, now_ms, may_lose=not client.from_primary))
     except CommandError as refused:
+        cluster.audit.failover_refused()
         if not client.from_primary:
             raise
         log.warning(

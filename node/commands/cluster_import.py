@@ -8,6 +8,7 @@ from __future__ import annotations
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.client import Client
+from node.client.origin import author_of
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import ADMINISTRATION, read_ranges
 from node.registry.spec import Route, command
@@ -39,7 +40,7 @@ def migration(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes
     if what == b"IMPORT":
         if len(argv) % 2 == 0:
             raise _wrong_number()
-        return bulk(migrations.orders.import_slots(read_slots(argv, 3)))
+        return bulk(migrations.orders.import_slots(read_slots(argv, 3), author_of(client)))
     if what not in (b"STATUS", b"CANCEL"):
         raise CommandError(_UNKNOWN)
     name = _name(argv)

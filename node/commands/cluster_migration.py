@@ -9,6 +9,7 @@ from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.origin import author_of
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_import import read_slots
 from node.registry.args import SYNTAX
@@ -26,7 +27,7 @@ _ADMINISTRATION = ADMIN | STALE | NO_ASYNC_LOADING
     complexity="O(N), N: slots",
     needs=ClusterAccess, route=Route.CLUSTER_ONLY, traits=Trait.ALL_DATABASES,
 )  # fmt: skip
-def migrateslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> bytes:
+def migrateslots(access: ClusterAccess, client: Client, argv: list[bytes]) -> bytes:
     """Moves slots with their keys to other nodes, each set of slots atomically."""
     migrations = access.migrations
     check_can_start(access.cluster)
@@ -55,7 +56,7 @@ def migrateslots(access: ClusterAccess, _client: Client, argv: list[bytes]) -> b
             raise CommandError(SYNTAX)
         wanted.append((slots, _target(access, argv[at + 1])))
         at += 2
-    migrations.source.migrate(wanted)
+    migrations.source.migrate(wanted, author_of(client))
     return OK
 
 

@@ -30,6 +30,7 @@ from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.origin import author_of
 from node.client.registry import Clients
 from node.commands.cluster_access import ClusterAccess
 from node.commands.cluster_admin import node_argument, slot_argument
@@ -92,7 +93,10 @@ def setslot(
         open_slots.propagate(slot, argv[3 : 4 if action is SlotAction.STABLE else 5], with_next=with_next)
 
     def carry_out(core: Core, now_ms: int) -> None:
+        owner = core.state.owner(slot)
         concerns_shard = core.set_slot(slot, action, node_id, now_ms, told=from_primary, synced=order.waits)
+        if is_claim and not from_primary and owner is not None and not owner.myself:
+            cluster.audit.moved(SlotSet([slot]), owner.node_id, node_id, author_of(client))
         # If IMPORTING is repeated, the owner may have served the whole slot in between.
         if (concerns_shard or action is SlotAction.IMPORTING) and not is_claim and not from_primary:
             access.migrations.invalidate(SlotSet([slot]))

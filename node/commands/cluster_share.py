@@ -1,4 +1,4 @@
-"""The commands for the users and settings of the whole cluster. See node.shared_settings."""
+"""The commands for the whole cluster's users and settings (node.shared_settings), and the audit log."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from node.client.blocks import Block
 from node.client.client import Client
 from node.commands.cluster_access import ClusterAccess
 from node.config.table import BY_NAME
+from node.observe.audit import AuditLog
 from node.proxy.peers.acceptor import Acceptor
 from node.registry.args import SYNTAX
 from node.registry.command import Command
@@ -101,6 +102,22 @@ def shared(access: ClusterAccess, client: Client, _argv: list[bytes]) -> bytes:
             (bulk(b"bus"), bulk(access.cluster.proofs.keyring.protection().encode())),
         ]
     )
+
+
+@command(
+    b"CLUSTER|AUDIT", arity=2, group="cluster", since="9.0.0", flags=ADMIN | NOSCRIPT | LOADING | STALE,
+    complexity="O(N), N: entries", tips=["nondeterministic_output"], needs=(ClusterAccess, AuditLog),
+    route=Route.CLUSTER_ONLY,
+)  # fmt: skip
+def audit(access: ClusterAccess, log: AuditLog, client: Client, _argv: list[bytes]) -> bytes:
+    """Lists this node's latest changes of settings, flushes, failovers and slot moves, with their authors."""
+    access.require()
+    rows = []
+    for entry in log.entries():
+        texts = {b"kind": entry.kind, b"author": entry.author, b"change": entry.change}
+        fields = [(bulk(name), bulk(text.encode("latin-1", "replace"))) for name, text in texts.items()]
+        rows.append(client.reply.map([(bulk(b"time"), integer(entry.time_ms)), *fields]))
+    return array(rows)
 
 
 @command(

@@ -7,6 +7,7 @@ from node.base.remedies import NO_SWAPDB
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 from node.client.blocks import Block
 from node.client.client import Client
+from node.client.origin import author_of
 from node.client.registry import Clients
 from node.commands.lolwut_art import draw
 from node.config.config import Config
@@ -17,6 +18,7 @@ from node.dataset.lazyfree import LazyFree
 from node.engine.core.lazyfree import drop_all
 from node.engine.strings.compressed import forget_dictionary, swap_dictionaries
 from node.housekeeping.shutdown import ShutdownManager, ShutdownOptions
+from node.observe.audit import AuditLog
 from node.persistence.saving import SnapshotSaver
 from node.registry.args import SYNTAX, int32, integer
 from node.registry.spec import (
@@ -45,32 +47,42 @@ SHUTDOWN_FAILED = b"ERR Errors trying to SHUTDOWN. Check logs."
 
 @command(
     b"FLUSHDB", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(LazyFree, Config, Search), route=Route.SESSION,
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, AuditLog), route=Route.SESSION,
     traits=Trait.WHOLE_DATABASE,
 )  # fmt: skip
-def flushdb(lazyfree: LazyFree, config: Config, search: Search, client: Client, argv: list[bytes]) -> bytes:
+def flushdb(
+    lazyfree: LazyFree, config: Config, search: Search, audit: AuditLog, client: Client, argv: list[bytes]
+) -> bytes:
     """Removes all keys from the selected database."""
     _flush(client, [client.db], argv, lazyfree, config, search)
+    _audit_flush(audit, client, f"flushed database {client.db.index}")
     return OK
 
 
 @command(
     b"FLUSHALL", arity=-1, group="server", since="1.0.0", flags=WRITE, categories=_DESTRUCTIVE, tips=_SHARDS,
-    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, SnapshotSaver), route=Route.SESSION,
-    traits=Trait.ALL_DATABASES,
+    complexity="O(N), N: keys", needs=(LazyFree, Config, Search, SnapshotSaver, AuditLog),
+    route=Route.SESSION, traits=Trait.ALL_DATABASES,
 )  # fmt: skip
 def flushall(
     lazyfree: LazyFree,
     config: Config,
     search: Search,
     saving: SnapshotSaver,
+    audit: AuditLog,
     client: Client,
     argv: list[bytes],
 ) -> bytes:
     """Empties every database."""
     _flush(client, client.databases, argv, lazyfree, config, search)
+    _audit_flush(audit, client, "flushed all databases")
     saving.flushed()
     return OK
+
+
+def _audit_flush(audit: AuditLog, client: Client, text: str) -> None:
+    if not (client.from_primary or client.is_loader):  # they repeat what has been recorded
+        audit.record("flush", author_of(client), text)
 
 
 def flushes_later(config: Config, args: list[bytes]) -> bool:

@@ -19,6 +19,7 @@ from node.config.directive import ConfigError
 from node.config.file import ConfigFileError, read_again
 from node.config.table import ACLFILE
 from node.context import NodeContext
+from node.observe.audit import AuditEntry
 from node.shared_settings.directives import shareable
 from node.shared_settings.entries import (
     DELETED,
@@ -26,6 +27,7 @@ from node.shared_settings.entries import (
     KEY,
     USER,
     Entries,
+    Entry,
     changed,
     digest,
     digest_after,
@@ -57,6 +59,7 @@ class LocalSettings:
     ) -> None:
         self._config = context.config
         self._log = context.log
+        self._audit = context.audit
         self.saved = saved
         self._acl = acl
         self._node_id = node_id
@@ -75,6 +78,9 @@ class LocalSettings:
         in_config = (DIRECTIVE,) if context.config[ACLFILE] else (DIRECTIVE, USER)
         context.config.on_rewritten.append(partial(self._follow_files, *in_config, is_written=True))
         self._follow_files(DIRECTIVE, is_written=False)
+        for name, entry in sorted(saved.entries.items(), key=lambda item: item[1].time_ns):
+            if name not in self._key_names:
+                self._audit.keep(_audited(name, entry))
 
     @property
     def entries(self) -> Entries:
@@ -132,6 +138,7 @@ class LocalSettings:
                 "forgotten" if entry.value is None else "deleted" if is_deletion(name, entry.value) else "set"
             )
             self._log.notice(f"The cluster's {name!a} was {what} by {entry.author!a} on node {entry.node_id}")
+            self._audit.keep(_audited(name, entry))
             is_edited = not was_held and (edits or {}).get(name) == self._edit_of(name)
             if entry.value is not None and not is_edited:
                 saved.pending[name] = ""
@@ -344,6 +351,11 @@ class LocalSettings:
             return bool(directive.parse_text(self._text_of(name), running) == running)
         except CommandError, ConfigError:
             return False
+
+
+def _audited(name: str, entry: Entry) -> AuditEntry:
+    verb = "unshared" if entry.value is None else "deleted" if is_deletion(name, entry.value) else "set"
+    return AuditEntry(min(entry.time_ns // 1_000_000, 1 << 46), "setting", entry.author, f"{verb} {name}")
 
 
 def _reason(refused: CommandError) -> str:

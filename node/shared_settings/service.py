@@ -21,6 +21,7 @@ from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.client.blocks import POSTPONED, Block
 from node.client.client import Client
+from node.client.origin import author_of
 from node.cluster.keyring import has_open_administrator
 from node.cluster.notes import Notes
 from node.cluster.service import Cluster
@@ -138,7 +139,7 @@ class SharedSettings:
             return self.block_for(client, edit, needs_all=False)
         outcome = edit.make()
         self.exchange.insist()
-        entries = self.local.entries_for(outcome.values, author=_author_of(client))
+        entries = self.local.entries_for(outcome.values, author=author_of(client))
         self.local.merge(entries, close=Client.close_after_reply)
         self.peers.greet_soon()
         return outcome.reply
@@ -172,7 +173,7 @@ class SharedSettings:
             if needs_all:
                 self.require_supported()
             self._require_all_for_first_password(edit, reach)
-            outcome, entries = await self._decide(edit, _author_of(caller), reach)
+            outcome, entries = await self._decide(edit, author_of(caller), reach)
             self.local.merge(
                 entries, close=lambda each: closed.append(each) if each is caller else each.close()
             )
@@ -288,10 +289,6 @@ class SharedSettings:
         answer = await reach.connections[member].equalize(entries)
         if reason := _first_of(answer.errors, entries):
             reach.errors[member] = reason
-
-
-def _author_of(client: Client) -> str:
-    return (client.user + b" at " + client.address).decode("latin-1")
 
 
 def _first_of(errors: dict[str, str], entries: Entries) -> str:

@@ -9,6 +9,7 @@ Source: Redis 8.8's replies.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
@@ -37,7 +38,7 @@ class ImportTasks:
         self._target = target
         self._orders: dict[bytes, ImportTask] = {}
 
-    def import_slots(self, slots: SlotSet) -> bytes:
+    def import_slots(self, slots: SlotSet, author: str) -> bytes:
         """IMPORT: starts an import and returns its name. Raises CommandError."""
         source = source_of(self._cluster, slots)
         if source.myself:
@@ -48,7 +49,9 @@ class ImportTasks:
             if any(self._target.moves(slot) for slot in range(first, last + 1)):
                 raise CommandError(b"ERR overlapping import exists for slot range: %d-%d" % (first, last))
         name = new_name()
-        self._orders[name] = ImportTask(slots, self._target.pull(name, slots, source))
+        job = self._target.pull(name, slots, source)
+        job.on_success = partial(self._cluster.audit.moved, slots, job.source, job.target, author)
+        self._orders[name] = ImportTask(slots, job)
         return name
 
     def cancel(self, name: bytes | None) -> int:

@@ -98,6 +98,7 @@ class MigrationJob:
     retries: int = 0  # earlier attempts, which had the same name
     cancelled: bool = False  # it will end as CANCELLED
     on_end: list[Callable[[], None]] = field(default_factory=list)
+    on_success: Callable[[], None] | None = None  # a retry inherits it
 
     def __post_init__(self) -> None:
         self.started_ms = self.updated_ms = self.acked_ms = self.created_ms
@@ -133,6 +134,8 @@ class MigrationJob:
         if self.pause_ms is not None:
             text += f", Pause: {self.pause_ms:.1f} ms"
         (self.log.warning if state is MigrationState.FAILED else self.log.notice)(text)
+        if state is MigrationState.SUCCESS and self.on_success is not None:
+            self.on_success()
         for callback in self.on_end:
             callback()
         self.on_end.clear()  # they refer to the job
@@ -140,6 +143,7 @@ class MigrationJob:
     def follow(self, last: MigrationJob) -> None:
         """Makes this job a retry of the failed job `last`."""
         self.created_ms, self.retries, self.message = last.created_ms, last.retries + 1, last.message
+        self.on_success = last.on_success
 
     def withdraw(self, message: str) -> None:
         """Marks a failed job as cancelled: it will not be retried."""

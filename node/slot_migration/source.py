@@ -107,13 +107,14 @@ class MigrationSource:
     def moves(self, slot: int) -> bool:
         return any(slot in each.job.slots for each in self._exports.values())
 
-    def migrate(self, wanted: Iterable[tuple[SlotSet, str]]) -> None:
+    def migrate(self, wanted: Iterable[tuple[SlotSet, str]], author: str) -> None:
         """MIGRATESLOTS: starts an export for each (slots, target node id), all already validated."""
         me = self._cluster.core.state.me.node_id
         for slots, target in wanted:
             job = self._jobs.add(
                 new_name(), slots, MigrationState.CONNECTING, imports=False, source=me, target=target
             )
+            job.on_success = partial(self._cluster.audit.moved, slots, me, target, author)
             self._start(Export(job, self))
 
     def introduce(self, client: Client, node_id: bytes) -> None:

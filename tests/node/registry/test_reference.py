@@ -56,6 +56,7 @@ OUR_OWN = {
     "cluster|leave-proxy-port",
     "cluster|share",
     "cluster|shared",
+    "cluster|audit",
     "cluster|unshare",
     "cluster|voters",
     "ft._merge",

@@ -167,6 +167,7 @@ def test_a_redirection_is_checked_with_what_the_user_may_ask(any_tunnel: Tunnel)
         "shell --timeout 0 SSUBSCRIBE a",
         "cluster add-node {spare}",
         "cluster backup {folder}",
+        "cluster audit",
         "cluster check",
         "cluster failover {far} --takeover",
         "cluster fix --forget {far} --cover-uncovered",
