@@ -40,6 +40,11 @@ x-node: &node
     # Remove in 0.16: transactions across shards go on while some containers still run 0.14.
     - --cluster-proxy-transactions
     - "yes"
+    # For the balancer's health checks, and for Prometheus. This port is not published.
+    - --metrics-port
+    - "9121"
+    - --metrics-bind
+    - 0.0.0.0
     # Of mem_limit. The rest is for the process and for the writes that wait for replicas: keep their limit at
     # about a tenth of it. Below 1g, lower both (docs/memory.md).
     - --maxmemory
@@ -97,10 +102,7 @@ services:
     # The bus port is fixed, so that the nodes find each other after their client ports have changed.
     command: [--port, "${SHOAL_NODE_1_PORT:-7000}", --cluster-port, "17000"]
     environment: {<<: *node-environment, SHOAL_PORT: "${SHOAL_NODE_1_PORT:-7000}"}
-    # A host port leads to one container. Inside the network, the name `cluster` leads to all of them.
-    ports:
-      - ${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_1_PORT:-7000}:${SHOAL_NODE_1_PORT:-7000}
-      - ${SHOAL_BIND:-127.0.0.1}:${SHOAL_PROXY_PORT:-7379}:7379
+    ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_1_PORT:-7000}:${SHOAL_NODE_1_PORT:-7000}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.131"}}
     volumes: ["node-1:/data"]
 
@@ -143,6 +145,37 @@ services:
     ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_NODE_6_PORT:-7005}:${SHOAL_NODE_6_PORT:-7005}"]
     networks: {shoal: {aliases: [cluster], ipv4_address: "${SHOAL_NET:-172.30.77}.136"}}
     volumes: ["node-6:/data"]
+
+  # A host port leads to one container, so HAProxy passes it on to the nodes that can serve.
+  # Inside the network, the name `cluster` leads to all nodes.
+  balancer:
+    <<: *shoal
+    entrypoint: [start-balancer]
+    command: [/etc/haproxy/haproxy.cfg]
+    environment:
+      <<: *node-environment
+      SHOAL_NODE_1: ${SHOAL_NET:-172.30.77}.131
+      SHOAL_NODE_2: ${SHOAL_NET:-172.30.77}.132
+      SHOAL_NODE_3: ${SHOAL_NET:-172.30.77}.133
+      SHOAL_NODE_4: ${SHOAL_NET:-172.30.77}.134
+      SHOAL_NODE_5: ${SHOAL_NET:-172.30.77}.135
+      SHOAL_NODE_6: ${SHOAL_NET:-172.30.77}.136
+    ports: ["${SHOAL_BIND:-127.0.0.1}:${SHOAL_PROXY_PORT:-7379}:7379"]
+    # Its clients are outside, so it is not in cluster-inside-networks.
+    networks: {shoal: {ipv4_address: "${SHOAL_NET:-172.30.77}.2"}}
+    restart: unless-stopped
+    # HAProxy derives its limit of clients from this: about half of it.
+    ulimits:
+      nofile: 32768
+    healthcheck:
+      test: [CMD, node-health, "7379"]
+      interval: 5s
+      timeout: 3s
+      retries: 3
+      start_period: 600s
+    # Remove in 0.16: a node-1 of 0.14 holds the host's port until it is replaced.
+    depends_on:
+      node-1: {condition: service_started}
 
   # Joins the nodes and ends. The next time it finds the cluster there, waits until all is well with it, and ends too.
   create:

@@ -32,6 +32,8 @@ FROM python:${PYTHON}
 RUN groupadd --system --gid 999 shoal \
  && useradd --system --uid 999 --gid shoal --home-dir /data --shell /usr/sbin/nologin shoal \
  && install --directory --owner shoal --group shoal --mode 0750 /data
+# For Compose's balancer.
+RUN apt-get update && apt-get install -y --no-install-recommends haproxy && rm -rf /var/lib/apt/lists/*
 # The base image has no bytecode, and its user cannot write any: every health check would compile what it imports.
 RUN python -m compileall -q -x '/(site-packages|tests?|idlelib|tkinter|turtledemo)/' \
       "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
@@ -39,6 +41,7 @@ COPY --from=builder /usr/bin/rclone /usr/bin/
 COPY --from=builder /usr/share/doc/rclone/copyright /usr/share/doc/rclone/
 COPY --from=builder /opt/shoal /opt/shoal
 COPY --chmod=0755 deploy/bin/ /usr/local/bin/
+COPY --chmod=0644 deploy/haproxy/haproxy.cfg /etc/haproxy/
 ENV PATH=/opt/shoal/bin:$PATH \
     PYTHONUNBUFFERED=1
 USER shoal

@@ -30,6 +30,10 @@ services:
     command: [--port, "${SHOAL_NODE_3_PORT:-7002}", --cluster-port, "17002", --cluster-one-shard, "yes", --appendonly, "yes"]
     environment: *mode
 
+  balancer:
+    extends: {file: ../docker-compose.yml, service: balancer}
+    environment: {SHOAL_NODE_4: "", SHOAL_NODE_5: "", SHOAL_NODE_6: ""}
+
   # The next two are as in docker-compose.yml. They cannot extend those, which depend on six nodes.
   create:
     image: &image shoal:${SHOAL_TAG:-latest}

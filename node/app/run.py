@@ -297,7 +297,10 @@ class NodeRunner:
 
         addresses, port = config[directives.METRICS_BIND], config[directives.METRICS_PORT]
         listeners = tcp_listeners(addresses, port, config[directives.TCP_BACKLOG])
-        return partial(serve_metrics, listeners, self._metrics, self._services.errors.report)
+        return partial(serve_metrics, listeners, self._metrics, self._is_ready, self._services.errors.report)
+
+    def _is_ready(self) -> bool:
+        return self._services.proxy is not None and self._services.proxy.is_ready()
 
     def _bus_listeners(self) -> list[socket.socket]:
         """Raises ListenError."""

@@ -1,5 +1,7 @@
 """The metrics endpoint: GET /metrics over HTTP/1.1, one request per connection.
 
+GET /ready is the health check for load balancers: 200 if the proxy port can serve clients, else 503.
+
 It runs beside the event loop, as an ordinary trio task. There is no authentication, so metrics-bind defaults
 to localhost. A client gets `TIMEOUT_S` seconds, a request of `REQUEST_BYTES`, and one of `CLIENTS_MAX`
 connections; anything beyond that is refused.
@@ -24,7 +26,10 @@ _PLAIN = "text/plain; charset=utf-8"
 
 
 async def serve_metrics(
-    sockets: list[socket.socket], pieces: Callable[[], Iterator[str]], report: Callable[[Exception], None]
+    sockets: list[socket.socket],
+    pieces: Callable[[], Iterator[str]],
+    is_ready: Callable[[], bool],
+    report: Callable[[Exception], None],
 ) -> None:
     """Serves the page built by `pieces` on these listening sockets; runs until cancelled. `report` gets
     internal errors.
@@ -39,7 +44,7 @@ async def serve_metrics(
             return
         try:
             with trio.move_on_after(TIMEOUT_S):
-                await serve_one_request(stream, partial(_reply, pieces), head_max=REQUEST_BYTES)
+                await serve_one_request(stream, partial(_reply, pieces, is_ready), head_max=REQUEST_BYTES)
                 await stream.send_eof()
         except trio.BrokenResourceError:
             pass  # the client is gone, and wants no answer
@@ -56,9 +61,13 @@ async def serve_metrics(
     await serve_listeners(serve, listeners)
 
 
-async def _reply(pieces: Callable[[], Iterator[str]], request: Request) -> Reply:
+async def _reply(
+    pieces: Callable[[], Iterator[str]], is_ready: Callable[[], bool], request: Request
+) -> Reply:
     if request.method not in ("GET", "HEAD"):
         return Reply(405, _PLAIN, b"only GET\n")
+    if request.path == "/ready":
+        return Reply(200, _PLAIN, b"ready\n") if is_ready() else Reply(503, _PLAIN, b"not ready\n")
     if request.path != "/metrics":
         return Reply(404, _PLAIN, b"metrics are at /metrics\n")
     page = []

@@ -97,6 +97,10 @@ class Proxy:
     def _turns_clients_away(self) -> bool:
         return self._is_leaving or self._port.absence in (LeaveReason.CUT_OFF, LeaveReason.ORDERED)
 
+    def is_ready(self) -> bool:
+        """Whether a load balancer should send clients to this node's proxy port."""
+        return not self._is_leaving and self._port.can_serve()
+
     async def drain(self) -> None:
         """Before a shutdown: closes the proxy ports until `resume`, and waits for their clients' replies."""
         self._is_ending = True

@@ -73,6 +73,10 @@ class SharedPort:
             with suppress(OSError):  # another node is testing the lock; the next update tries again
                 self._lock = self._bind(socket.SO_REUSEPORT)
 
+    def can_serve(self) -> bool:
+        """Whether this node has a proxy port, shared or not, and no reason to leave it."""
+        return bool(self._port) and self._reason_to_leave() is None
+
     def release(self) -> None:
         if self._lock is not None:
             self._lock.close()

@@ -82,6 +82,12 @@ def _read(environment: Mapping[str, str] | None = None, path: str = "docker-comp
         return _VARIABLE.sub(value, tree) if isinstance(tree, str) else tree
 
     tree = interpolated(yaml.safe_load((ROOT / path).read_text()))
+    for name, service in tree["services"].items():
+        if extends := service.pop("extends", None):
+            base = _read(environment, str(Path(path).parent / extends["file"])).services[extends["service"]]
+            tree["services"][name] = (
+                base | service | {"environment": base["environment"] | service["environment"]}
+            )
     return Compose(tree["services"], tree.get("networks", {}), tree.get("volumes", {}))
 
 

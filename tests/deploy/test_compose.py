@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from collections.abc import Callable, Mapping
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -16,11 +17,12 @@ from ctl.snapshot import Address
 from node.cluster.endpoints import audience
 from node.cluster.settings import bus_port
 from node.config import table as directives
+from programs import program
 
 
 def test_there_are_six_nodes_and_the_service_that_joins_them(compose: Any) -> None:
     assert list(compose.nodes) == [f"node-{number}" for number in range(1, 7)]
-    assert set(compose.services) - set(compose.nodes) == {"create", "ready"}
+    assert set(compose.services) - set(compose.nodes) == {"balancer", "create", "ready"}
 
 
 def test_nodes_differ_in_port_address_and_volume_alone(compose: Any) -> None:
@@ -60,11 +62,11 @@ def test_each_node_is_published_on_the_port_it_listens_on(compose: Any) -> None:
     ports = set()
     for service in compose.nodes.values():
         port = compose.config(service)[directives.PORT]
-        proxy = ["127.0.0.1:7379:7379"] if service is compose.nodes["node-1"] else []
-        assert service["ports"] == [f"127.0.0.1:{port}:{port}", *proxy]
+        assert service["ports"] == [f"127.0.0.1:{port}:{port}"]
         assert service["environment"]["SHOAL_PORT"] == str(port)
         ports.add(port)
     assert len(ports) == 6
+    assert compose.services["balancer"]["ports"] == ["127.0.0.1:7379:7379"]
 
 
 def test_every_node_serves_the_whole_cluster_under_one_name(compose: Any) -> None:
@@ -103,7 +105,8 @@ def test_the_gateway_is_outside_and_everything_else_inside(compose: Any) -> None
     containers = ["127.0.0.1", *map(compose.address, compose.nodes.values()), str(spare[1]), str(spare[-2])]
     for service in compose.nodes.values():
         config = compose.config(service)
-        assert audience(config, f"{compose.subnet['gateway']}:50000".encode()).kind == "hostname"
+        for address in (compose.subnet["gateway"], compose.address(compose.services["balancer"])):
+            assert audience(config, f"{address}:50000".encode()).kind == "hostname"
         assert {audience(config, f"{address}:50000".encode()).kind for address in containers} == {"ip"}
 
 
@@ -180,6 +183,12 @@ def test_variables_open_the_cluster_to_other_machines(compose_with: Callable[...
     assert compose.subnet["subnet"] == "10.9.8.0/24"
 
 
-@pytest.mark.parametrize("name", ["start-node", "check-exposure", "node-health"])
+def test_the_balancers_file_is_valid_for_three_machines_too(root: Path) -> None:
+    command = [program("haproxy"), "-c", "-dW", "-f", root / "deploy/haproxy/haproxy.cfg"]  # -dW: no warnings
+    checked = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert checked.returncode == 0, checked.stderr
+
+
+@pytest.mark.parametrize("name", ["start-node", "start-balancer", "check-exposure", "node-health"])
 def test_programs_of_the_image_may_be_run(root: Path, name: str) -> None:
     assert (root / "deploy" / "bin" / name).stat().st_mode & 0o111

@@ -69,7 +69,11 @@ def test_up_can_wait_for_every_service(services: dict[str, Any]) -> None:
 @pytest.mark.parametrize("combination", ["cluster", "one shard", "sentinel"])
 def test_no_node_starts_for_other_machines_without_a_password(combination: str, tmp_path: Path) -> None:
     services = services_of(combination, tmp_path, SHOAL_BIND="0.0.0.0").values()
-    nodes = [service for service in services if "SHOAL_PORT" in service.get("environment", {})]
+    nodes = [
+        service
+        for service in services
+        if "ports" in service or "SHOAL_PORT" in service.get("environment", {})
+    ]
     assert len(nodes) >= 3
     for node in nodes:
         name, *arguments = *node["entrypoint"], *node["command"]
@@ -120,7 +124,11 @@ def test_the_backup_service_gets_the_stores_commands_unexpanded(tmp_path: Path) 
     assert command.replace("$$", "$") == 'upload "$BACKUP_FILE"'
 
 
-def test_the_other_tests_read_the_file_as_compose_does(compose: Any, tmp_path: Path) -> None:
-    for name, service in services_of("cluster", tmp_path).items():
+@pytest.mark.parametrize("combination", ["cluster", "one shard"])
+def test_the_other_tests_read_the_file_as_compose_does(
+    combination: str, compose_with: Any, tmp_path: Path
+) -> None:
+    compose = compose_with(path=COMBINATIONS[combination][0])
+    for name, service in services_of(combination, tmp_path).items():
         for key in ("entrypoint", "command", "environment"):
             assert service.get(key) == compose.services[name].get(key)

@@ -118,6 +118,20 @@ class Site(ABC):
             f"{service['environment']['SHOAL_PORT']}:{self.compose.address(service)}"
             for service in self.compose.nodes.values()
         ]
+        self._relay(address, targets)
+
+    def start_balancer(self) -> None:
+        """Returns once it is healthy, and published."""
+        service = self.compose.services["balancer"]
+        words = [word.replace("/etc/", f"{DEPLOY}/") for word in self.compose.words(service)]
+        with (self.directory / "balancer.log").open("a") as log:
+            self.start("balancer", words, env=service["environment"], stdout=log, stderr=log)
+        _, *check = service["healthcheck"]["test"]
+        wait_until(lambda: self.run("balancer", *check, env=service["environment"])[0] == 0, "it is healthy")
+        [(address, port, _)] = (published.split(":") for published in service["ports"])
+        self._relay(address, [f"{port}:{self.compose.address(service)}"])
+
+    def _relay(self, address: str, targets: list[str]) -> None:
         script = [sys.executable, str(HERE / "publish.py"), address, self.gateway, *targets]
         relay = self.start("machine", script, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert relay.stdout is not None
@@ -145,6 +159,7 @@ class Namespaces(Site):
         super().__init__(compose, environment, directory)
         self.prefix = f"shoal-{os.getpid()}-"
         self.addresses = {name: compose.address(service) for name, service in compose.nodes.items()}
+        self.addresses["balancer"] = compose.address(compose.services["balancer"])
         self.addresses["inside"] = compose.subnet["ip_range"].partition("/")[0]
 
     @staticmethod
@@ -251,7 +266,7 @@ class Loopback(Site):
     def node_extras(self, service: Mapping[str, Any]) -> list[str]:
         address = self.compose.address(service)
         # The health check asks 127.0.0.1, which is the relay's here.
-        return ["--bind", address, "--bind-source-addr", address]
+        return ["--bind", address, "--bind-source-addr", address, "--metrics-bind", address]
 
     def client_extras(self, place: str) -> list[str]:
         return [self.compose.subnet["ip_range"].partition("/")[0]] if place == "inside" else []
@@ -345,6 +360,63 @@ def test_other_machines_are_served_without_a_password_by_choice(site: Callable[.
     here = site(SHOAL_ANNOUNCE=MACHINE_OUTSIDE, SHOAL_BIND="0.0.0.0", SHOAL_ALLOW_EMPTY_PASSWORD="yes")
     created(here)
     assert here.client("elsewhere", MACHINE_OUTSIDE, 7000) == outside(here, MACHINE_OUTSIDE)
+
+
+@pytest.mark.needs("haproxy")
+@pytest.mark.parametrize(
+    ("path", "has_tls", "loss"),
+    [
+        ("docker-compose.yml", False, "kill"),
+        ("deploy/one-shard.yml", False, "kill"),
+        pytest.param("deploy/one-shard.yml", True, "link", marks=pytest.mark.slow),
+        pytest.param("deploy/one-shard.yml", True, "peers", marks=pytest.mark.slow),
+    ],
+)
+def test_port_7379_survives_the_loss_of_node_1(
+    compose_with: Callable[..., Any],
+    tls_arguments: list[str],
+    tmp_path: Path,
+    path: str,
+    has_tls: bool,
+    loss: str,
+) -> None:
+    """It is killed, loses its link, or loses only its peers. With TLS, the nodes stand for three machines."""
+    if reason := Namespaces.missing():
+        pytest.skip(f"the balancer needs a namespace: {reason}")
+    password = {"SHOAL_PASSWORD": "secret"} if has_tls else {}
+    compose, url = compose_with(password, path), "redis://127.0.0.1:7379"
+    if has_tls:
+        url = f"rediss://:secret@127.0.0.1:7379?ssl_ca_certs={tls_arguments[-1]}"
+        for node in compose.nodes.values():
+            node["command"] += [*tls_arguments, "--tls-auth-clients", "no"]
+            node["command"] += ["--cluster-proxy-port", "0", "--cluster-proxy-tls-port", "7379"]
+        check = f"import redis; redis.from_url({url!r}).ping()"
+        compose.services["balancer"]["healthcheck"]["test"] = ["CMD", sys.executable, "-c", check]
+    with Namespaces(compose, password, tmp_path) as here:
+        here.start_nodes()
+        here.wait_healthy()
+        created(here)
+        here.start_balancer()
+        script = [sys.executable, str(HERE / "balanced_client.py"), url]
+        client = here.start("machine", script, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert client.stdout is not None
+        assert client.stdout.readline() == "connected\n"
+        connections = ("ss", "-Htn", "state", "established", "dst", f"{here.addresses['node-1']}:7379")
+        assert here.run("balancer", *connections)[1], "some clients use node-1"
+        if loss == "kill":
+            here.nodes["node-1"].kill()
+        elif loss == "link":
+            _ip(["link set eth0 down"], f"{here.prefix}node-1")
+        else:
+            peers = (here.addresses[name] for name in ("node-2", "node-3"))
+            _ip(
+                [f"neighbour replace {peer} lladdr 02:00:00:00:00:01 dev eth0" for peer in peers],
+                f"{here.prefix}node-1",
+            )
+        assert client.communicate("lost\n", timeout=DEADLINE_S)[0] == "recovered\n"
+        wait_until(lambda: "node-1 is DOWN" in (tmp_path / "balancer.log").read_text(), "HAProxy has noticed")
+        if not has_tls:
+            assert "127.0.0.1" in here.run("machine", "ctl", "shell", "-p", "7379", "CLUSTER", "SLOTS")[1]
 
 
 @pytest.mark.slow

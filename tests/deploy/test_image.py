@@ -50,7 +50,8 @@ def test_there_are_two_stages_of_one_base(stages: list[list[Instruction]]) -> No
     """So that what the builder compiles fits the interpreter it is copied to."""
     builder, final = stages
     assert texts(builder, "FROM") == [texts(final, "FROM")[0] + " AS builder"]
-    assert not any("apt-get" in text for text in texts(final, "RUN"))
+    [install] = (text for text in texts(final, "RUN") if "apt-get" in text)
+    assert re.findall(r"apt-get install (.*?) &&", install) == ["-y --no-install-recommends haproxy"]
 
 
 def test_the_image_is_not_built_without_the_compiled_modules(stages: list[list[Instruction]]) -> None:

@@ -105,7 +105,7 @@ async def ask(node, nursery):
     """Sends bytes to the endpoint; everything it answers."""
     (listener,) = tcp_listeners(("127.0.0.1",), 0, 10)
     port = listener.getsockname()[1]
-    nursery.start_soon(serve_metrics, [listener], node.metrics, node.errors.report)
+    nursery.start_soon(serve_metrics, [listener], node.metrics, lambda: False, node.errors.report)
 
     async def send(data: bytes) -> bytes:
         with trio.fail_after(10):
@@ -130,6 +130,7 @@ async def test_the_endpoint_answers_with_the_metrics(ask):
     ("request_text", "status"),
     [
         (b"GET / HTTP/1.1\r\n\r\n", b"404"),
+        (b"GET /ready HTTP/1.1\r\n\r\n", b"503"),
         (b"POST /metrics HTTP/1.1\r\n\r\n", b"405"),
         (b"PING\r\n\r\n", b"400"),
         (b"GET /metrics HTTP/1.1\r\nX: " + b"x" * 9000, b"431"),
@@ -149,7 +150,7 @@ async def test_a_client_that_says_nothing_is_cut_off_and_others_are_served(ask, 
 async def test_the_number_of_connections_is_bounded(ask, monkeypatch, node, nursery):
     monkeypatch.setattr(metrics_http, "CLIENTS_MAX", 1)
     (listener,) = tcp_listeners(("127.0.0.1",), 0, 10)
-    nursery.start_soon(serve_metrics, [listener], node.metrics, node.errors.report)
+    nursery.start_soon(serve_metrics, [listener], node.metrics, lambda: False, node.errors.report)
     address = listener.getsockname()
     with trio.fail_after(10):
         async with (

@@ -1,0 +1,35 @@
+"""GET /ready on the metrics port tells a load balancer whether the proxy port can serve clients."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+from http.client import HTTPConnection
+
+import pytest
+
+from shoal.testing import Cluster
+from waiting import wait_until
+
+
+def status(port: int) -> int:
+    with closing(HTTPConnection("127.0.0.1", port, timeout=10)) as connection:
+        connection.request("GET", "/ready")
+        return connection.getresponse().status
+
+
+def test_a_node_is_not_ready_while_it_is_cut_off(free_port: Callable[[], int]) -> None:
+    ports = [free_port() for _ in range(3)]
+    with Cluster(one_shard=True, node_config=[{"metrics-port": port} for port in ports]) as cluster:
+        wait_until(lambda: list(map(status, ports)) == [200, 200, 200])
+        cluster.partition(cluster.nodes[0])
+        wait_until(lambda: list(map(status, ports)) == [503, 200, 200])
+        cluster.heal()
+        wait_until(lambda: list(map(status, ports)) == [200, 200, 200])
+
+
+@pytest.mark.parametrize(("joined", "proxy"), [(False, True), (True, False)])
+def test_it_needs_a_cluster_and_a_proxy_port(free_port: Callable[[], int], joined: bool, proxy: bool) -> None:
+    port = free_port()
+    with Cluster(shards=1, replicas=0, joined=joined, proxy=proxy, config={"metrics-port": port}):
+        assert status(port) == 503
