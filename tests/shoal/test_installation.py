@@ -265,6 +265,7 @@ def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path:
     )
     assert "6 passed" in run(scratch / "pytest", "scenarios.py", cwd=project)
     assert "6 passed" in run(scratch / "pytest", "kill_scenarios.py", cwd=project)
+    assert "4 passed" in run(scratch / "pytest", "link_scenarios.py", cwd=project)
     assert "8 passed" in run(scratch / "pytest", "command_scenarios.py", cwd=project)
 
 

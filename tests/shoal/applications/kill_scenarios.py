@@ -45,6 +45,9 @@ class Application:
         self.client = stack.enter_context(Redis.from_url(url))
 
     def start(self) -> None:
+        self.start_worker(self.url)
+
+    def start_worker(self, url: str) -> None:
         pass
 
     def after_kills(self) -> None:
@@ -113,12 +116,9 @@ class Celery(Application):
         super().__init__(url, stack, directory)
         self._app = stack.enter_context(Celery(broker=url))
 
-    def start(self) -> None:
-        self._start_worker()
-
-    def _start_worker(self) -> None:
+    def start_worker(self, url: str) -> None:
         command = (sys.executable, "-m", "celery", "--app", "jobs", "worker", "--concurrency", "2")
-        self.stack.enter_context(running(*command, url=self.url))
+        self.stack.enter_context(running(*command, url=url))
 
     def submit(self, number: int) -> None:
         self._app.send_task("touch", [str(self.directory / str(number))], task_id=f"job-{number}-")
@@ -141,18 +141,21 @@ class CeleryWithLateWorker(Celery):
         pass
 
     def after_kills(self) -> None:
-        self._start_worker()
+        self.start_worker(self.url)
 
 
 class Rq(Application):
     """The pool supervises its worker."""
 
-    def start(self) -> None:
+    def __init__(self, url: str, stack: ExitStack, directory: Path) -> None:
         from rq import Queue
 
+        super().__init__(url, stack, directory)
         self._queue = Queue(connection=self.client)
-        command = (sys.executable, "-m", "rq.cli", "worker-pool", "--quiet", "--url", self.url)
-        self.stack.enter_context(running(*command, url=self.url))
+
+    def start_worker(self, url: str) -> None:
+        command = (sys.executable, "-m", "rq.cli", "worker-pool", "--quiet", "--url", url)
+        self.stack.enter_context(running(*command, url=url))
 
     def submit(self, number: int) -> None:
         self._queue.enqueue("operator.mul", number, 2, job_id=f"n{number}")
@@ -169,8 +172,8 @@ class Rq(Application):
 
 
 class BullMq(Application):
-    def start(self) -> None:
-        self.stack.enter_context(running("node", "queue.mjs", "work", self.url, url=self.url))
+    def start_worker(self, url: str) -> None:
+        self.stack.enter_context(running("node", "queue.mjs", "work", url, url=url))
         command, pipe = ["node", "queue.mjs", "serve", self.url], subprocess.PIPE
         self._producer = subprocess.Popen(command, cwd=HERE, stdin=pipe, stdout=pipe, text=True)
         self.stack.enter_context(self._producer)

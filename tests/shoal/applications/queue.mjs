@@ -4,7 +4,7 @@ import { createInterface } from "node:readline";
 import { Queue, QueueEvents, Worker } from "bullmq";
 
 const [verb, url, ...numbers] = process.argv.slice(2);
-const options = { connection: { url } };
+const options = { connection: { url, socketTimeout: 20_000 } }; // as docs/proxy.md says
 
 if (verb === "work") {
   new Worker("doubling", async (job) => 2 * job.data, options).on("error", console.error);
