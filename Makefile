@@ -231,6 +231,7 @@ bench: $(VENV)/installed-for-tests
 	@$(BIN)/python tests/bench/proxy.py
 	@$(BIN)/python tests/bench/one_address.py --cpu 0
 	@$(BIN)/python tests/bench/corners.py --cpu 0
+	@$(BIN)/python tests/bench/safety.py
 	@$(BIN)/python tests/bench/search.py
 	@$(BIN)/python tests/bench/messages.py --cpu 0
 	@$(BIN)/python tests/bench/testing.py

@@ -38,8 +38,9 @@ class Notes:
         """Returns the reachable Shoal nodes. Redis and Valkey send no `run`."""
         return [each for each in self._cluster.core.state.others() if each.run and not each.unreachable]
 
-    def send(self, members: Iterable[Member], payload: bytes) -> None:
-        self._cluster.order(lambda core, now_ms: core.send_note(members, payload, now_ms, self._topic))
+    def send(self, members: Sequence[Member], payload: bytes) -> None:
+        if members:
+            self._cluster.order(lambda core, now_ms: core.send_note(members, payload, now_ms, self._topic))
 
     def received(self, sender: str, payload: bytes) -> None:
         """Queues a note, since the bus is also read in the middle of a long script."""

@@ -245,11 +245,12 @@ class SnapshotSaver:
     def flushed(self) -> None:
         """After FLUSHALL: cancels a background save and saves again, so the data cannot come back.
 
-        The stream does not have the flush yet, and may go on without it after a failover.
+        A node without periodic snapshots only replaces one that exists. The stream does not have the flush
+        yet, and may go on without it after a failover.
         """
         self.cancel("a flush")
         running = self._nursery is not None and StateFlag.LOADING not in self._server_state
-        if running and self._config[directives.SAVE]:
+        if running and self._config[directives.SAVE] and (self._points or os.path.exists(self._file())):
             position = self.position()
             with suppress(SaveError):  # already logged
                 self._save(position and position.without_resync())

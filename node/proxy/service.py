@@ -175,9 +175,10 @@ class Proxy:
                     if not self.topology.has_owners or self._port.absence is LeaveReason.CUT_OFF:
                         await self._finish_draining()  # before the links to the former cluster are closed
                     self._tend()
-                    await trio.sleep(REST_S)
+                    rested_s = trio.current_time() + REST_S
                     with trio.move_on_after(TEND_UNABLE_S if self._port.is_unable else TEND_S):
                         await changed.wait()
+                        await trio.sleep_until(rested_s)
         finally:
             self._nursery = self._accept = None
             self._port.release()

@@ -62,7 +62,7 @@ COMPRESSION = (
     "seconds to load; without compression",
 )
 CORNERS = {
-    "SCRIPT EXISTS known": "SCRIPT EXISTS",
+    "SCRIPT EXISTS known": "SCRIPT EXISTS, of a known script",
     "SCRIPT LOAD script": "SCRIPT LOAD, again",
     "CONFIG GET timeout": "CONFIG GET",
     "INFO": "INFO, which is cached",

@@ -181,6 +181,17 @@ def test_sigterm_saves_when_there_are_save_points(shoal, data: Path) -> None:
         assert sorted(os.listdir(data)) == (["dump.rdb"] if saved else [])
 
 
+def test_flushall_beside_a_synced_aof_replaces_a_snapshot_but_makes_none(shoal, data: Path) -> None:
+    client, snapshot = shoal(data, "--cache", "no"), data / "dump.rdb"
+    assert client.flushall()
+    assert not snapshot.exists()
+    client.set("k", "a secret")
+    client.save()
+    assert b"a secret" in snapshot.read_bytes()
+    assert client.flushall()
+    assert b"a secret" not in snapshot.read_bytes()
+
+
 def test_a_shutdown_whose_save_fails_is_abandoned_unless_forced(shoal, data: Path) -> None:
     client = shoal(data)
     client.set("k", "v")
