@@ -36,10 +36,11 @@ def _ungrouped(sections: Sections) -> dict[str, str]:
 CLUSTER_SECTIONS = {
     "Create and run": {
         "create": "Start a local cluster, or join running nodes to one.",
-        "start": "Start the stopped nodes of a local cluster.",
-        "stop": "Stop the nodes of a local cluster.",
-        "logs": "Show the logs of a local cluster.",
-        "destroy": "Stop a local cluster and remove its files.",
+        "deploy": "Install a secure cluster on three or more machines.",
+        "start": "Start the stopped nodes of a local or deployed cluster.",
+        "stop": "Stop the nodes of a local or deployed cluster.",
+        "logs": "Show the logs of a local or deployed cluster.",
+        "destroy": "Stop a local or deployed cluster, and remove its files.",
         "adopt-copy": "Turn copied nodes into a separate cluster.",
     },
     "Inspect": {
@@ -56,6 +57,9 @@ CLUSTER_SECTIONS = {
         "audit": "Show who changed what, oldest first.",
     },
     "Scale and repair": {
+        "add-shard": "Add a shard with its replicas and its share of slots.",
+        "remove-shard": "Remove a shard with its replicas, without losing data.",
+        "replace-machine": "Replace a machine of a deployed cluster, dead or alive.",
         "add-node": "Add a node, or start a new one.",
         "remove-node": "Remove a node without losing data.",
         "reshard": "Move slots and their keys without downtime.",
@@ -131,7 +135,8 @@ _FOLDERS = {
     "health": ("check", "nodes", "status"),
     "importing": ("import",),
     "local": ("adopt-copy", "destroy", "logs", "start", "stop"),
-    "membership": ("add-node", "create", "remove-node"),
+    "machines": ("deploy",),
+    "membership": ("add-node", "add-shard", "create", "remove-node", "remove-shard", "replace-machine"),
     "repair": ("fix",),
     "restarts": ("upgrade",),
     "roles": ("failover", "voters"),

@@ -21,6 +21,7 @@ COPY tools/build/*.py tools/build/
 COPY node node
 COPY gossip gossip
 COPY CHANGELOG.md ./
+COPY deploy/systemd deploy/systemd
 COPY ctl ctl
 COPY shoal shoal
 RUN pip wheel --wheel-dir /wheels --no-deps . \

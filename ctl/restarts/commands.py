@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -13,10 +14,11 @@ from ctl.core.commands.common import ClusterTarget, Verb
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.settings import current_settings
 from ctl.core.execute.read.sharing import require_admitted
-from ctl.core.plan.engines import uses_key
+from ctl.core.plan.engines import INSTALLED, uses_key
 from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.local.execute.versions import version_of
+from ctl.machines.execute.nodes import upgrade_command
 from ctl.restarts.execute.changelog import changelog_notices, used_features
 from ctl.restarts.execute.upgrade import next_server
 from ctl.restarts.plan.changelog import SEARCH
@@ -79,13 +81,20 @@ def command(
     and each primary hands its slots to a replica before it is stopped. A node is upgraded when it is
     synchronised and the others reach it. If that fails, it goes back to its old version and the
     upgrade stops; `ctl cluster resume` continues it, and `ctl cluster rollback` undoes it. Without NODES, all
-    are upgraded. Shoal nodes must run at least the previous release.
+    are upgraded. Shoal nodes must run at least the previous release. The machines of a deployed cluster get a
+    copy of this ctl's installation.
     """
     opts = ChangeOptions.of(options)
+    is_deployed = opts.where.deployed is not None and restart_command is None
+    if opts.where.deployed is not None and is_deployed:
+        if server is not None:
+            raise UsageError("--server is for a local cluster", "A deployed one gets this ctl's version.")
+        restart_command = upgrade_command(opts.where.deployed)
     chosen = _chosen(opts.where, server, restart_command)
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         program = await _program(opts.where, chosen, restart_command)
+        program = replace(program, name=INSTALLED) if is_deployed else program
         settings = await current_settings(fleet, snapshot, PERSISTENCE)
         upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
         check_mixed_versions(snapshot, program)
@@ -94,9 +103,13 @@ def command(
         to = program.name or " ".join(program.server) or "the version installed there"
         count = len(upgrade.members)
         title = f"upgrade {plural(count, 'node')} to {to}" + (", one after the other" if count > 1 else "")
-        risks = (*upgrade.risks, *already_running(upgrade, program), *([] if chosen else [FORGOTTEN]))
+        risks = (
+            *upgrade.risks,
+            *already_running(upgrade, program),
+            *([] if program.name or chosen else [FORGOTTEN]),
+        )
         risks += (MAY_EVICT,) if without_replica(snapshot, upgrade.members) and not chosen else ()
-        risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not chosen else ()
+        risks += (UNKNOWN_SUPPORT,) if snapshot.named_voters and not (chosen or is_deployed) else ()
         has_shoal = any(member.server.startswith("shoal ") for member in upgrade.members)
         if has_shoal and chosen and not program.name.startswith("shoal "):
             risks += (LOST_INDEXES,) if SEARCH in await used_features(fleet, snapshot) else ()

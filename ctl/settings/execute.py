@@ -184,11 +184,13 @@ async def _replace_aof(context: ChangeContext, member: Member) -> None:
 
 
 def _record_password(context: ChangeContext, password: str, restored: str) -> None:
-    """Updates a local cluster's login, unless it is another user's or among the `restored` passwords."""
-    if context.local is None or (own := context.local.credentials).user not in (None, DEFAULT):
+    """Updates ctl's stored login, unless it is another user's or among the `restored` passwords."""
+    recorded = context.local or context.deployed
+    if recorded is None or (own := recorded.credentials).user not in (None, DEFAULT):
         return
     if not (own.password and restored and hash_of(own.password) in restored):
-        context.local = local_growth.with_password(context.local, password)
+        context.local = context.local and local_growth.with_password(context.local, password)
+        context.deployed = context.deployed and context.deployed.with_password(password)
 
 
 async def _set_all(context: ChangeContext, step: Configure, nodes: list[Member]) -> None:

@@ -50,7 +50,8 @@ def test_three_durable_nodes_keep_a_default_pipeline_whole(
     client = "redis.Redis('10.0.0.2', 7379, password='SECRET', socket_timeout=60)"
     write = f'python -c "import redis; {client}.pipeline().set(1, 1).set(2, 2).execute()"'
     machines = MACHINES.replace("?-????", "[1-3]-7000")
-    script = f"{machines}{typed(PAGE, 'Three nodes')}{write}{STATUS}"
+    create = re.sub(r" \S+:7001", "", typed(PAGE, "Several machines")).replace("--replicas 1", "--replicas 2")
+    script = f"{machines}{create}{write}{STATUS}"
     assert "3 voters" in run_typed(script, tmp_path, private_network)
     logs = [path.read_bytes() for path in tmp_path.glob("*/appendonlydir/*.incr.aof")]
     commands = [b" ".join(re.findall(rb"\n(MULTI|SET|EXEC)\r", log)) for log in logs]
@@ -62,12 +63,12 @@ def test_every_line_for_several_machines_works_as_typed(
 ) -> None:
     """Each machine is an address of a network of the test's own."""
     (tmp_path / "node.conf").write_text(directives("cluster-enabled"))
-    script = typed(PAGE).replace(typed(PAGE, "Three nodes"), "") + typed("docs/resizing.md")
+    script = typed(PAGE) + typed("docs/resizing.md")
     reported = run_typed(f"{MACHINES}{script}\n{STATUS}", tmp_path, private_network)
     assert "10.0.0.3:7001 is primary in place of 10.0.0.1:7000" in reported
     status = reported.rpartition("\ncluster ")[2]
     assert "redis://10.0.0.2:7379" in status
-    assert "4 primaries, 3 replicas" in status  # the replica that was removed has no successor
+    assert "3 primaries, 3 replicas" in status
     assert "10.0.0.4:7000" in status
     assert "10.0.0.1:7000" not in status
 

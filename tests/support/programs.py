@@ -39,6 +39,8 @@ _PACKAGES = {
     "ruby": "ruby-redis",
     "setarch": "util-linux",
     "setsid": "util-linux",
+    "ssh": "openssh-client",
+    "sshd": "openssh-server",
     "systemd-analyze": "systemd",
     "unshare": "util-linux",
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -26,14 +27,17 @@ from ctl.core.execute.connect.tls import bundle, check_certificate
 from ctl.core.execute.read.gather import require_own_addresses
 from ctl.errors import UsageError
 from ctl.local.execute.cluster import AUTHORITIES
+from ctl.machines.commands.control import renew_certificates
 
 
-def certificate_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
+def certificate_options[Decorated: Callable[..., object]](
+    function: Decorated, *, required: bool = True
+) -> Decorated:
     """Adds the options that `rotate` takes: --new-cert, --new-key, --new-cacert and --both."""
     certificate = click.option(
-        "--new-cert", "certificate", metavar="FILE", required=True, help="The nodes' new certificate."
+        "--new-cert", "certificate", metavar="FILE", required=required, help="The nodes' new certificate."
     )
-    key = click.option("--new-key", "key", metavar="FILE", required=True, help="Its key.")
+    key = click.option("--new-key", "key", metavar="FILE", required=required, help="Its key.")
     authority = click.option(
         "--new-cacert", "authority", metavar="FILE", help="The new CA certificate, if the CA changes too."
     )
@@ -48,18 +52,34 @@ def certificate_options[Decorated: Callable[..., object]](function: Decorated) -
     cls=Verb,
     example="ctl cluster rotate-certificates --new-cert node.crt --new-key node.key",
 )
-@certificate_options
+@partial(certificate_options, required=False)
 @change_options
-def command(certificate: str, key: str, authority: str | None, both: str | None, **options: Any) -> None:
+def command(
+    certificate: str | None, key: str | None, authority: str | None, both: str | None, **options: Any
+) -> None:
     """Change certificates without disrupting clients.
 
     A certificate from the same CA is changed at once. With --new-cacert the nodes first trust both
     CAs, then get the new certificates, and then trust only the new CA. Between these stages
     ctl exits and says what your clients need; `ctl cluster resume` continues.
 
-    The files must be on the nodes' machines, at the same paths on all of them.
+    The files must be on the nodes' machines, at the same paths on all of them. A deployed cluster needs no
+    options, since ctl has its CA. If it has your own certificate, ctl copies the new one to the machines.
     """
-    rotate(ChangeOptions.of(options), (certificate, key), authority, both)
+    opts, pair = ChangeOptions.of(options), (certificate, key) if certificate and key else None
+    deployed = opts.where.deployed
+    if pair is None and (certificate or key or deployed is None):
+        raise UsageError("--new-cert and --new-key are both needed", "Only a deployed cluster makes its own.")
+    if deployed is None:
+        assert pair is not None
+        rotate(opts, pair, authority, both)
+    elif authority or both or opts.out or opts.html:
+        raise UsageError(
+            "--new-cacert, --both, --out and --html do not work with --cluster",
+            "A deployed cluster keeps its CA.",
+        )
+    else:
+        renew_certificates(deployed, pair, dry_run=opts.dry_run, yes=opts.yes, as_json=opts.as_json)
 
 
 def rotate(

@@ -47,6 +47,7 @@ from ctl.core.render.formatting import duration, plural, write_outcome
 from ctl.core.render.program_name import as_typed
 from ctl.core.render.progress import progress_with_notes
 from ctl.errors import CtlError
+from ctl.machines.execute.nodes import update_services
 from ctl.repair.execute.fix import apply_repairs
 from ctl.roles.commands.successors import replica_comparison
 from ctl.roles.execute.durable import required_replicas
@@ -109,7 +110,7 @@ class ChangeOptions:
             not options.get("no_atomic"),
             options["yes"],
             options["as_json"],
-            options["html"],
+            options.get("html"),
             tuple(filter(None, [os.environ.get(NEW_PASSWORD)])),
             connect,
             options.get("ignore_maxmemory", False),
@@ -135,12 +136,20 @@ class ChangeOptions:
             ignore_maxmemory=self.ignore_maxmemory,
             compare=replica_comparison(),
             accept_data=self.accept_data,
+            deployed=where.deployed,
         )
 
 
 def change_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """Adds --dry-run, --out and the `run_options`."""
     return plan_options(run_options(function))
+
+
+def stage_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
+    """For a verb of several changes, which has no plan to save."""
+    dry = click.option("--dry-run", is_flag=True, help="Show what would be done.")
+    timeout = timeout_option("Time for each step, except moving slots.")
+    return dry(timeout(target_options(yes_option(json_option(function)))))
 
 
 def plan_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
@@ -181,14 +190,17 @@ def without_outsiders(opts: ChangeOptions) -> ChangeOptions:
 
 def make_change(opts: ChangeOptions, planner: Planner) -> None:
     """Plans the change against the live cluster and proposes it. Raises CtlError."""
+    propose(opts, planned(opts, planner))
 
+
+def planned(opts: ChangeOptions, planner: Planner) -> Change:
     async def plan() -> Change:
         async with opts.location.deployment() as deployment:
             snapshot = await deployment.look(opts.where.seeds)
             require_own_addresses(snapshot.members)
             return await planner(deployment.fleet, snapshot)
 
-    propose(opts, run(plan))
+    return run(plan)
 
 
 def propose(opts: ChangeOptions, change: Change) -> None:
@@ -318,6 +330,8 @@ def run_and_report(opts: ChangeOptions, running: Callable[[OnChangeEvent], Await
             on_event(event)
 
         result = run(lambda: running(record))
+    if (deployed := opts.where.deployed) and deployed.password != deployed.current().password:
+        run(lambda: update_services(deployed))
     if opts.html is not None:
         text = change_page(result.change, result.direction, result.snapshot, result.took_ms, reports)
         write_pages({opts.html: text}, quiet=opts.as_json)

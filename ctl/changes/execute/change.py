@@ -64,6 +64,7 @@ from ctl.errors import CtlError, RevertedError, SilentBusError, StoppedByUserErr
 from ctl.health.plan.findings.finding import a_change
 from ctl.local.execute.cluster import LocalCluster
 from ctl.local.execute.kept_files import keep_removed
+from ctl.machines.execute.record import DeployedCluster
 from ctl.membership.execute import steps as membership
 from ctl.restarts.execute.upgrade import revive
 from ctl.roles.execute.successors import CompareReplica, SuccessorCheck, successors
@@ -102,6 +103,7 @@ class ChangeTarget:
     ignore_maxmemory: bool = False
     compare: CompareReplica | None = None
     accept_data: bool = False
+    deployed: DeployedCluster | None = None
 
     def deployment(self) -> Deployment:
         """The connections to the cluster, for use in `async with`."""
@@ -321,6 +323,7 @@ async def locked_context(
                 seeds=seeds,
                 roster=with_successors(change, snapshot),
                 local=where.local,
+                deployed=where.deployed,
                 timeout_s=where.timeout_s,
                 check_lock=lock.check,
                 say=say,

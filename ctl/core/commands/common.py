@@ -29,9 +29,11 @@ from ctl.core.execute.connect.tls import TlsOptions, require_pair
 from ctl.core.execute.read.gather import gather
 from ctl.core.plan.clusters import clusters_in
 from ctl.core.render.console import say
-from ctl.core.render.program_name import ADDRESSES, as_typed, for_this_cluster
+from ctl.core.render.program_name import ADDRESSES, DEPLOYED, as_typed, for_this_cluster
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
 from ctl.local.execute.cluster import LocalCluster, load, require_original
+from ctl.machines.execute import record
+from ctl.machines.execute.record import DeployedCluster
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, pinned
 from ctl.text import one_line, without_urls
 
@@ -119,6 +121,7 @@ class ClusterTarget:
     seeds: tuple[Address, ...]
     credentials: Credentials
     local: LocalCluster | None
+    deployed: DeployedCluster | None = None
 
     def without_outsiders(self, found: ClusterSnapshot) -> ClusterTarget:
         """Drops the seeds that have not joined, such as new nodes at the addresses of lost ones."""
@@ -129,6 +132,12 @@ class ClusterTarget:
 
     def fleet(self) -> Fleet:
         return Fleet(self.credentials)
+
+    @property
+    def own(self) -> list[Address]:
+        """The nodes that ctl has started."""
+        recorded = self.local or self.deployed
+        return list(recorded.addresses) if recorded else []
 
     @property
     def startable(self) -> list[Address]:
@@ -160,6 +169,34 @@ def maxmemory_option[Decorated: Callable[..., object]](function: Decorated) -> D
 
 def directory_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     return directory_of(DEFAULT_DIRECTORY, "SHOAL_DIR", "Directory of the local cluster.")(function)
+
+
+def cluster_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
+    """Adds --cluster, which `deployed_cluster` reads. It has no variable, so no script picks one up."""
+
+    def keep(ctx: click.Context, _parameter: click.Parameter, value: str | None) -> None:
+        ctx.meta[DEPLOYED] = value
+
+    text = "Name of a cluster from `ctl cluster deploy`."
+    return click.option(
+        "--cluster",
+        "deployed",
+        cls=SharedOption,
+        metavar="NAME",
+        expose_value=False,
+        callback=keep,
+        help=text,
+    )(function)
+
+
+def deployed_cluster() -> DeployedCluster | None:
+    """The cluster that --cluster names. Raises UsageError."""
+    ctx = click.get_current_context()
+    if (name := ctx.meta.get(DEPLOYED)) is None:
+        return None
+    if is_typed("addr") or is_typed("directory") or ctx.meta.get(ADDRESSES):
+        raise UsageError("--cluster selects the cluster by itself", "Leave out addresses and --dir.")
+    return record.load(name)
 
 
 def directory_of(default: str, variable: str, help_text: str) -> Callable[[Decorated], Decorated]:
@@ -271,7 +308,7 @@ def tls_options(on: bool) -> TlsOptions | None:
 def target_options[Decorated: Callable[..., object]](
     function: Decorated, *, key_option: str = "--key"
 ) -> Decorated:
-    """Adds the options that `target` reads: --addr, --dir, --user, --password and the TLS options.
+    """Adds the options that `target` reads: --cluster, --addr, --dir, --user, --password and the TLS options.
 
     `key_option` renames the option for --cert's key, for verbs that use --key for something else.
     """
@@ -284,7 +321,7 @@ def target_options[Decorated: Callable[..., object]](
         show_envvar=True,
         help="Addresses or URLs of a cluster's nodes, instead of --dir; one that answers is enough.",
     )
-    return addr(directory_option(credentials_options(function, key_option=key_option)))
+    return cluster_option(addr(directory_option(credentials_options(function, key_option=key_option))))
 
 
 def addresses_argument[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
@@ -305,6 +342,9 @@ def target(addr: Addresses | None, directory: Path, user: str | None, password: 
     """The cluster at `addr`, or else the one recorded in `directory`. Raises UsageError without either."""
     seeds = seeds_of(addr)
     given = credentials(user, password, seeds)
+    if deployed := deployed_cluster():
+        login = replace(given, tls=deployed.credentials.tls) if user or is_typed("password") else None
+        return ClusterTarget(pinned(seeds), login or deployed.credentials, None, deployed)
     if seeds:
         _warn_of_ignored_directory(directory)
         return ClusterTarget(pinned(seeds), given, None)
@@ -335,6 +375,8 @@ def seeds_of(addr: Addresses | None) -> Addresses:
     """The addresses that select the cluster; none for a local one. Addresses after the verb override --addr,
     and a --dir on the command line overrides an address from the environment.
     """
+    if deployed := deployed_cluster():
+        return tuple(deployed.addresses)
     ctx = click.get_current_context()
     from_outside = ctx.get_parameter_source("addr") == ParameterSource.ENVIRONMENT
     if from_outside and is_typed("directory"):
@@ -360,6 +402,10 @@ def local_cluster(directory: Path) -> LocalCluster:
 def any_local_cluster(directory: Path) -> LocalCluster:
     """Like `local_cluster`, but accepts a copy; for verbs that spare the original. Raises UsageError."""
     cluster = load(directory)
+    if cluster is None and (names := record.names()):
+        raise UsageError(
+            f"no cluster in {directory}", f"For a deployed one, add --cluster {' or '.join(names)}."
+        )
     if cluster is None:
         raise UsageError(
             f"no cluster in {directory}",

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 
 import trio
@@ -41,6 +42,15 @@ class PlanStoppedError(CtlError):
     def __init__(self, stage: str, text: str, hint: str = "", *, status: int = 1) -> None:
         super().__init__(text, hint, status=status)
         self.stage = stage
+
+
+@contextmanager
+def timed_stage(title: str, on_event: OnEvent) -> Iterator[None]:
+    """Reports the start of a block, and its end unless it fails."""
+    on_event(StageStarted(title))
+    started = trio.current_time()
+    yield
+    on_event(StageDone(title, round((trio.current_time() - started) * 1000)))
 
 
 async def run(

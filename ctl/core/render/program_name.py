@@ -10,15 +10,17 @@ from click.core import ParameterSource
 
 ADDRESSES = "ctl.addresses"
 """The context's key for the addresses that follow a verb."""
+DEPLOYED = "ctl.deployed"
+"""Its key for the value of --cluster."""
 _PROGRAM = re.compile(
     r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|shell|drill|simulate|node|completion)\b)"
 )
 """The program's name before a message, or in a command that a hint suggests."""
-_VERB = r"(?:ctl|shoal) (?:cluster|sentinel) (?!create|history)([a-z-]+)"
+_VERB = r"(?:ctl|shoal) (?:cluster|sentinel) (?!create|deploy|history)([a-z-]+)"
 _COMMAND = re.compile(rf"`{_VERB}([^`\n]*)(?=`)")
 _REMEDY = re.compile(rf"(?<=[ (]){_VERB}(?=([^,\n]*))")
 """A finding's remedy follows an arrow. No quotes end its commands, so options follow the verb."""
-_SELECTS = re.compile(r" --(?:addr|dir|help)\b")
+_SELECTS = re.compile(r" --(?:addr|cluster|dir|help)\b")
 _LOCAL_VERBS = ("start", "stop", "destroy", "logs", "adopt-copy")
 
 Edit = tuple[int, int, str]
@@ -55,6 +57,8 @@ def _option_for(verb: str) -> str:
     ctx = click.get_current_context(silent=True)
     if ctx is None:
         return ""
+    if name := ctx.meta.get(DEPLOYED):
+        return f" --cluster {shlex.quote(name)}"
     addr, directory = (
         ctx.params.get(name) if ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE else None
         for name in ("addr", "directory")

@@ -9,7 +9,9 @@ import click
 from ctl.core.commands.common import (
     Verb,
     any_local_cluster,
+    cluster_option,
     confirm,
+    deployed_cluster,
     directory_option,
     json_option,
     run,
@@ -22,9 +24,11 @@ from ctl.core.render.formatting import plural
 from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
 from ctl.local.execute.cluster import LocalCluster
+from ctl.machines.commands import control
 
 
 @click.command("destroy", cls=Verb, example="ctl cluster destroy --yes")
+@cluster_option
 @directory_option
 @click.option(
     "--timeout",
@@ -36,10 +40,13 @@ from ctl.local.execute.cluster import LocalCluster
 @yes_option
 @json_option
 def command(directory: Path, timeout: float, yes: bool, as_json: bool) -> None:
-    """Stop a local cluster and remove its files.
+    """Stop a local or deployed cluster, and remove its files.
 
-    Only removes what create made: its processes, the directories of its nodes, and its record.
+    Only removes what ctl made: its processes, the directories of its nodes, and its record.
     """
+    if deployed := deployed_cluster():
+        control.destroy(deployed, yes=yes, as_json=as_json)
+        return
     destroy(any_local_cluster(directory), timeout, yes=yes, as_json=as_json)
 
 

@@ -7,10 +7,19 @@ from pathlib import Path
 import click
 
 from ctl.core.commands.addresses import node_name
-from ctl.core.commands.common import Verb, directory_option, json_option, local_cluster, run
+from ctl.core.commands.common import (
+    Verb,
+    cluster_option,
+    deployed_cluster,
+    directory_option,
+    json_option,
+    local_cluster,
+    run,
+)
 from ctl.core.render.console import say
 from ctl.local.execute.cluster import LocalCluster
 from ctl.local.execute.log_files import follow, tail
+from ctl.machines.commands import control
 from ctl.text import json_text
 
 follow_option = click.option(
@@ -28,16 +37,20 @@ lines_option = click.option(
 
 @click.command("logs", cls=Verb, example="ctl cluster logs 7000 -f")
 @click.argument("node", type=node_name, required=False)
+@cluster_option
 @directory_option
 @follow_option
 @lines_option
 @json_option
 def command(node: str | None, directory: Path, following: bool, lines: int, as_json: bool) -> None:
-    """Show the logs of a local cluster.
+    """Show the logs of a local or deployed cluster.
 
     Shows one NODE (an address, a port, an ID or an ID prefix), or all. Each line starts with the node's
     port. With --json each line is an object.
     """
+    if deployed := deployed_cluster():
+        control.logs(deployed, node, lines, following=following, as_json=as_json)
+        return
     show_logs(local_cluster(directory), node, lines, following=following, as_json=as_json)
 
 

@@ -7,7 +7,15 @@ from pathlib import Path
 import click
 
 from ctl.core.commands.addresses import node_name
-from ctl.core.commands.common import Verb, directory_option, json_option, local_cluster, run
+from ctl.core.commands.common import (
+    Verb,
+    cluster_option,
+    deployed_cluster,
+    directory_option,
+    json_option,
+    local_cluster,
+    run,
+)
 from ctl.core.commands.durations import Duration
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.render import json_output
@@ -20,11 +28,13 @@ from ctl.local.execute.first_aof import await_complete_aofs
 from ctl.local.execute.save_state import save_state
 from ctl.local.execute.stop_record import recording_stop
 from ctl.local.execute.survivors import require_surviving_others
+from ctl.machines.commands import control
 from ctl.text import listed
 
 
 @click.command("stop", cls=Verb, example="ctl cluster stop 7001")
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
+@cluster_option
 @directory_option
 @click.option(
     "--timeout",
@@ -35,11 +45,14 @@ from ctl.text import listed
 )
 @json_option
 def command(nodes: tuple[str, ...], directory: Path, timeout: float, as_json: bool) -> None:
-    """Stop the nodes of a local cluster.
+    """Stop the nodes of a local or deployed cluster.
 
     Stops all of them, or the named ones: NODE is an address, a port, an ID or an ID prefix. The nodes
     exit cleanly (SIGTERM). Users and the cluster's settings are kept; what was set on one Shoal node is not.
     """
+    if deployed := deployed_cluster():
+        control.stop(deployed, nodes, timeout, as_json=as_json)
+        return
     stop_nodes(local_cluster(directory), nodes, timeout, as_json=as_json)
 
 

@@ -8,7 +8,14 @@ from typing import Any
 import click
 
 from ctl.access.plan.copy_users import plan_user_copy
-from ctl.changes.commands.change import ChangeOptions, build, change_options, make_change, without_outsiders
+from ctl.changes.commands.change import (
+    ChangeOptions,
+    Planner,
+    build,
+    change_options,
+    make_change,
+    without_outsiders,
+)
 from ctl.changes.plan.change import Change
 from ctl.core.commands.addresses import address, node_name, zone_name
 from ctl.core.commands.common import Verb, maxmemory_option
@@ -24,6 +31,7 @@ from ctl.membership.execute.create import resolve
 from ctl.membership.plan.add_remove import check_role, place_node, plan_add, zones_of
 from ctl.membership.plan.create import require_empty
 from ctl.membership.plan.placement import location_of
+from ctl.membership.plan.shards import least_used
 from ctl.roles.execute.durable import to_cache
 from ctl.roles.plan.failover import find_one
 from ctl.roles.plan.records import lacks_voters, with_voter
@@ -52,7 +60,7 @@ def command(
 ) -> None:
     """Add a node, or start a new one.
 
-    HOST:PORT is a running, empty node. Without it, ctl starts another node of the local cluster. The node
+    HOST:PORT is a running, empty node. Without it, ctl starts another node of the cluster. The node
     becomes a primary without slots (`ctl cluster rebalance --use-empty` gives it some) or a replica. A
     replica goes to the primary with the fewest replicas, on another host and in another availability zone if
     possible. Without --zone, a local node starts in whichever of the cluster's zones suits it best. The node
@@ -67,17 +75,31 @@ def command(
             "--zone is for a node that add-node starts", "A running node reports its own availability-zone."
         )
     opts = ChangeOptions.of(options)
-    if where is None and opts.where.local is None:
-        raise UsageError("no node address given", "ctl can only start nodes of a local cluster.")
+    if where is None and not opts.where.own:
+        raise UsageError("no node address given", "ctl can only start nodes of a local or deployed cluster.")
+    if zone and opts.where.deployed:
+        raise UsageError("--zone is for a local cluster", "Leave it out.")
     if where is not None:
         opts = without_outsiders(opts)
+    make_change(opts, adding(opts, where, replica=replica, replica_of=replica_of, witness=witness, zone=zone))
+
+
+def adding(
+    opts: ChangeOptions,
+    where: Address | None,
+    *,
+    replica: bool = False,
+    replica_of: str | None = None,
+    witness: bool = False,
+    zone: str | None = None,
+    host: str | None = None,
+) -> Planner:
+    """Plans the verb. `host` is the machine of a deployed cluster that starts the node."""
+    local, deployed = opts.where.local, opts.where.deployed
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         view = None
-        if where is None:
-            assert opts.where.local is not None, "checked above"
-            at = Address(opts.where.local.host, next_port(opts.where.local))
-        else:
+        if where is not None:
             [at] = await resolve([where])
             view = await view_of(
                 fleet, at, login_hint="Start it with the same user and password as the members."
@@ -95,12 +117,19 @@ def command(
                 )
         if view is not None:
             locations = [location_of(view)]
+        elif deployed is not None:
+            hosts = [host] if host else [each.ip for each in deployed.machines]
+            locations = [*map(Location, least_used(snapshot, hosts, len(hosts)))]
         else:
+            assert local is not None, "the verb has checked it"
+            at = Address(local.host, next_port(local))
             locations = [Location(at.host, each) for each in _zones(snapshot, zone, witness=witness)]
         if snapshot.is_one_shard and not (replica or replica_of or witness):
             raise one_shard.refusal("Give --replica.")
         followed = None if replica_of is None else _primary_named(snapshot, replica_of)
         location, primary = place_node(snapshot, locations, replica=replica, primary=followed)
+        if view is None and deployed is not None:
+            at = Address(location.host, deployed.machine(location.host).next_port)
         combined = snapshot if view is None else replace(snapshot, views=(*snapshot.views, view))
         servers = {member.server for member in combined.members if member.server}
         servers |= set() if view else {INSTALLED}  # of a node that ctl starts
@@ -111,7 +140,7 @@ def command(
             )
             if primary is not None and primary.view is not None:
                 await require_login(fleet, view, primary.view.address)
-        elif opts.where.local and not all(map(uses_key, servers)) and would_require_key(opts.where.local):
+        elif local and not all(map(uses_key, servers)) and would_require_key(local):
             raise PlanError("a new node has a password, and refuses members without the key", UPGRADE_FIRST)
         if view is not None and view.unsharded != snapshot.unsharded:
             require_agreement(combined)
@@ -132,7 +161,7 @@ def command(
         role += f", in zone {location.zone}" if location.zone else ""
         return await build(fleet, snapshot, "add-node", f"add {at} {role}", steps, *risks)
 
-    make_change(opts, plan)
+    return plan
 
 
 def _require_joined(snapshot: ClusterSnapshot, node: NodeView) -> None:

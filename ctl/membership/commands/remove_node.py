@@ -30,8 +30,7 @@ def command(node: str, **options: Any) -> None:
 
     async def plan(fleet: Fleet, snapshot: ClusterSnapshot) -> Change:
         member = find_one(snapshot, node)
-        local = opts.where.local
-        steps = plan_remove(snapshot, member, local.addresses if local else [])
+        steps = plan_remove(snapshot, member, opts.where.own)
         ends = [f"The data files of {member.name} are removed."] if isinstance(steps[-1], Stop) else []
         once = "Once the node is forgotten, the removal cannot be rolled back, only finished."
         risks = (*after_removal(snapshot, member), once, *ends)

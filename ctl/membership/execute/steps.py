@@ -38,6 +38,7 @@ from ctl.local.execute.node_files import read_text
 from ctl.local.execute.ports import require_free
 from ctl.local.execute.reservations import reserved_ports
 from ctl.local.execute.save_state import save_state
+from ctl.machines.execute import nodes as machines
 from ctl.membership.execute.create import with_new_id
 from ctl.membership.plan.add_remove import is_needed_there, needs_new_id
 from ctl.membership.plan.create import require_empty
@@ -72,11 +73,14 @@ async def is_in_use_elsewhere(context: ChangeContext, address: Address) -> bool:
 
 def _local(context: ChangeContext) -> LocalCluster:
     if context.local is None:
-        raise CtlError("this plan starts or stops processes of a local cluster", "Name it with --dir.")
+        raise CtlError("this plan starts or stops nodes", "Name their cluster with --dir or --cluster.")
     return context.local
 
 
 async def start_node(context: ChangeContext, step: Start) -> None:
+    if context.deployed is not None:
+        context.deployed = await machines.start_node(context.deployed, step.address, context.fleet)
+        return
     cluster = _local(context)
     pattern, login = local_growth.pattern(cluster), context.credentials
     lacks_login = bool(login.user) or (login.password or "") != password_in(
@@ -94,17 +98,20 @@ async def start_node(context: ChangeContext, step: Start) -> None:
 async def stop_node(context: ChangeContext, step: Stop) -> None:
     if step.remove:
         require_outsider(await context.look(), step.address)
-        for note in kept_files(_local(context), [step.address.port]):
+        for note in kept_files(context.local, [step.address.port]) if context.local else ():
             context.note(note)
-    context.local = await _end_node(context, step.address.port, remove=step.remove)
+    await _end_node(context, step.address, remove=step.remove)
 
 
-async def _end_node(context: ChangeContext, port: int, *, remove: bool) -> LocalCluster:
-    """Stops a local node. With `remove`, deletes its files except the kept copies. Raises CtlError."""
+async def _end_node(context: ChangeContext, address: Address, *, remove: bool) -> None:
+    """Stops a node that ctl has started. With `remove`, deletes its files, but no kept copies."""
+    if context.deployed is not None:
+        context.deployed = await machines.stop_node(context.deployed, address, remove=remove)
+        return
     cluster = _local(context)
-    for node in (each for each in cluster.nodes if remove and each.port == port):
+    for node in (each for each in cluster.nodes if remove and each.port == address.port):
         move_kept_copies(cluster, node, lambda event: context.note(event.text))
-    return await local_growth.end_node(cluster, port, remove=remove)
+    context.local = await local_growth.end_node(cluster, address.port, remove=remove)
 
 
 async def copy_users(context: ChangeContext, step: CopyUsers) -> None:
@@ -305,7 +312,7 @@ async def leave(context: ChangeContext, step: Leave) -> None:
         await _save_successors(context, snapshot, member)
     is_reused = any(v.address == step.address and v.myself.node_id != step.node for v in snapshot.views)
     if step.address is not None and step.stop and not is_reused:
-        await _end_node(context, step.address.port, remove=context.delete_first)
+        await _end_node(context, step.address, remove=context.delete_first)
         context.seeds = tuple(address for address in addresses(snapshot) if address != step.address)
         snapshot = await context.look()
     elif step.address is not None and step.address not in addresses(snapshot):

@@ -128,7 +128,7 @@ def plan_remove(snapshot: ClusterSnapshot, member: Member, own: Sequence[Address
     if member.line.slots or any(member.node_id in m.line.migrating.values() for m in snapshot.slot_owners):
         require_stable_slots(snapshot)
     if member.line.slots:
-        moves = _emptied(snapshot, member)
+        moves = emptied(snapshot, member)
     primaries = _new_primaries(snapshot, member)
     added = {primary.node_id for primary in primaries}
     for replica, to in zip(snapshot.replicas_of(member.node_id), primaries, strict=True):
@@ -181,7 +181,7 @@ def after_removal(snapshot: ClusterSnapshot, member: Member) -> tuple[str, ...]:
     return tuple(risks)
 
 
-def _emptied(snapshot: ClusterSnapshot, member: Member) -> tuple[Move, ...]:
+def emptied(snapshot: ClusterSnapshot, member: Member) -> tuple[Move, ...]:
     """Distributes the member's slots so that the others end up even. No slot moves between the others."""
     others = [m for m in snapshot.primaries if m.healthy and m.line.slots and m.node_id != member.node_id]
     if not others:

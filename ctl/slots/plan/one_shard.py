@@ -38,11 +38,16 @@ def require_one_primary(nodes: Sequence[NodeView], shard_count: int, remedy: str
         raise PlanError(f"nodes with {ONE_SHARD} cannot form {shard_count} shards", remedy)
 
 
+def needing_requests(snapshot: ClusterSnapshot) -> int:
+    """How many requests several shards would have refused."""
+    return sum(int(view.info.get("one_shard_requests", 0)) for view in snapshot.views)
+
+
 def turning_off(snapshot: ClusterSnapshot, value: str) -> tuple[str, ...]:
     """A sentence on what clients lose if the directive gets this value."""
     if value.lower() != "no" or not snapshot.is_one_shard:
         return ()
-    needed = sum(int(view.info.get("one_shard_requests", 0)) for view in snapshot.views)
+    needed = needing_requests(snapshot)
     since = "since the nodes started, or since CONFIG RESETSTAT"
     if not needed:
         return (f"No request has needed {ONE_SHARD} {since}.",)

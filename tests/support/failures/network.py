@@ -65,6 +65,10 @@ class Network:
             }
         )
 
+    def close(self) -> None:
+        for holder in self._holders.values():
+            holder.communicate()
+
     def heal(self) -> None:
         self.partition([self.machines])
 

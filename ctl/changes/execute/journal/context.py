@@ -23,6 +23,7 @@ from ctl.local.execute import membership as local_growth
 from ctl.local.execute.cluster import LocalCluster
 from ctl.local.execute.first_aof import loaded_aof
 from ctl.local.execute.save_state import keeping_edits
+from ctl.machines.execute.record import DeployedCluster
 from ctl.restarts.plan.rolling import FormerSettings, FormerUsers
 from ctl.roles.execute.failover import Interruption
 from ctl.snapshot import Address, ClusterSnapshot, Member
@@ -34,7 +35,8 @@ class ChangeContext:
 
     `check_lock` raises if ctl may no longer make changes. `say` shows the operator what ctl is waiting
     for, `report` does so for waits that may be long, and `note` shows text that stays on the screen;
-    `shown_notes` has the notes already shown. `local` is updated as processes start and stop. `regain` takes
+    `shown_notes` has the notes already shown. `local` and `deployed` follow the nodes that start and stop.
+    `regain` takes
     the lock again after the node that holds it was restarted. `interruption` is what writers saw during
     failovers and restarts. `former` maps node ids to the server that they ran before their restart.
     `secrets` are passwords that ctl was given. `marks` has a client id for each node, taken just after it got
@@ -76,6 +78,7 @@ class ChangeContext:
     recorded_settings: FormerSettings | None = None
     shown_notes: set[str] = field(default_factory=set)
     marks: dict[Address, int] = field(default_factory=dict)
+    deployed: DeployedCluster | None = None
     spares: set[Address] = field(default_factory=set)  # they stay known while their autopilot restarts
 
     @property
@@ -123,6 +126,8 @@ class ChangeContext:
                 await self.lock.log_in(password, own.password)
             if self.local is not None:
                 self.local = local_growth.with_password(self.local, password, kind)
+            if self.deployed is not None:
+                self.deployed = self.deployed.with_password(password)
 
     async def save(self, node: Address, changed: Collection[str]) -> None:
         """Makes a node save its users and settings. A local node's files keep their edits, except those of

@@ -81,10 +81,12 @@ def replica_lag(inspection: Inspection) -> Iterator[Finding]:
         info = primary.view.info
         offset = int(info.get("master_repl_offset", "0"))
         backlog = int(info.get("repl_backlog_size", "0"))
-        for name, line in info.items():
-            if not (name.startswith("slave") and name[5:].isdecimal()):
-                continue
-            fields = dict(pair.split("=", 1) for pair in line.split(",") if "=" in pair)
+        lines = [line for name, line in info.items() if name.startswith("slave") and name[5:].isdecimal()]
+        links = [dict(pair.split("=", 1) for pair in line.split(",") if "=" in pair) for line in lines]
+        members = {each.name for each in inspection.snapshot.replicas_of(primary.node_id)}
+        known = [each for each in links if f"{each.get('ip')}:{each.get('port')}" in members]
+        # The link of a dead replica outlasts its removal.
+        for fields in known if len(known) == len(members) else links:
             if fields.get("state") != "online" or fields.get("port") == "0":  # a tool, such as the archiver
                 continue
             behind, silent_s = offset - int(fields.get("offset", offset)), int(fields.get("lag", "0"))

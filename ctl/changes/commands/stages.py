@@ -1,0 +1,70 @@
+"""Verbs that consist of several changes, because each is planned with the nodes that the last one added."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+
+from ctl.changes.commands.change import ChangeOptions, Planner, planned
+from ctl.changes.execute.change import require_lockable, run_change
+from ctl.core.commands.common import confirm, run
+from ctl.core.render import json_output
+from ctl.core.render.cluster import print_status
+from ctl.core.render.console import say, stdout
+from ctl.core.render.progress import progress_with_notes
+from ctl.errors import CtlError
+from ctl.local.execute.cluster import load
+
+Stage = Callable[[ChangeOptions], Planner]
+
+
+def agree(
+    title: str, steps: Iterable[str], risks: Sequence[str], *, dry_run: bool, yes: bool, as_json: bool
+) -> bool:
+    """Shows a plan without its empty steps, and asks. False for a dry run. Raises CtlError."""
+    plan = [step for step in steps if step]
+    if not as_json:
+        numbered = [f"{number:>3}  {step}" for number, step in enumerate(plan, 1)]
+        say("\n".join([title, *numbered, *risks]), err=not dry_run)
+    elif dry_run:
+        say(json_output.text({"title": title, "plan": [*plan], "risks": [*risks], "done": False}))
+    if not dry_run:
+        confirm("Do this?", yes=yes, as_json=as_json)
+    return not dry_run
+
+
+def may_begin(opts: ChangeOptions, title: str, steps: Iterable[str], risks: Sequence[str] = ()) -> bool:
+    run(lambda: require_lockable(opts.location))
+    return agree(title, steps, risks, dry_run=opts.dry_run, yes=opts.yes, as_json=opts.as_json)
+
+
+def run_stages(opts: ChangeOptions, stages: Sequence[Stage]) -> list[str]:
+    """Returns the notes. A verb must leave out the stages that an earlier run has done. Raises CtlError."""
+    with progress_with_notes(quiet=opts.as_json) as (on_event, notes):
+        for stage in stages:
+            opts = refreshed(opts)
+            try:
+                if (change := planned(opts, stage(opts))).steps:
+                    run(lambda: run_change(opts.location, change, on_event))  # noqa: B023
+            except CtlError as error:
+                again = "" if stage is stages[-1] and "resume" in error.hint else "Then repeat the command."
+                raise CtlError(error.text, f"{error.hint} {again}".strip(), status=error.status) from error
+    return notes
+
+
+def refreshed(opts: ChangeOptions) -> ChangeOptions:
+    """With the nodes that have been started since."""
+    where = opts.where
+    if where.deployed is not None:
+        where = replace(where, deployed=where.deployed.current())
+    elif where.local is not None:
+        where = replace(where, local=load(where.local.directory))
+    return replace(opts, where=where)
+
+
+def report(opts: ChangeOptions, title: str, notes: Sequence[str]) -> None:
+    snapshot = run(opts.location.look)
+    if opts.as_json:
+        say(json_output.text({"title": title, "done": True, "notes": notes, **json_output.cluster(snapshot)}))
+    else:
+        print_status(stdout(), snapshot)

@@ -1,0 +1,1 @@
+"""Clusters that ctl has deployed on other machines, over ssh and under systemd."""
