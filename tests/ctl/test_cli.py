@@ -231,7 +231,7 @@ def complete(command_line: str) -> list[str]:
 def test_completion() -> None:
     assert "_ctl_completion" in CliRunner().invoke(cli, ["completion", "bash"], prog_name="ctl").output
     assert complete("ctl cl") == ["cluster"]
-    assert complete("ctl cluster rem") == ["remove-node"]
+    assert complete("ctl cluster rem") == ["remove-shard", "remove-node"]
     assert complete("ctl cluster status --ad") == ["--addr"]
 
 

@@ -8,6 +8,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
+from itertools import chain
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -108,7 +109,7 @@ def test_life(machines: Machines) -> None:
     writer = Writer(deployed)
     writer.await_progress()
     assert machines.document(deploy)["url"] == deployed["url"]
-    assert not (writer.errors or writer.lost_connections)
+    assert (writer.errors, writer.lost_connections) == ([], 0)
 
     [holder] = [each for each in (1, 2, 3) if FLOATING in machines.run(each, "ip address")]
     machines.power_off(holder)
@@ -116,7 +117,7 @@ def test_life(machines: Machines) -> None:
     writer.errors.clear()
     assert "Erase it" in machines.ctl(f"cluster replace-machine m{holder} m4 {MAIN}")
     living = sorted({1, 2, 3, 4} - {holder})
-    assert Counter(sum(shards_of(machines), [])) == {address(each): 2 for each in living}
+    assert Counter(chain(*shards_of(machines))) == {address(each): 2 for each in living}
 
     machines.ctl(f"cluster add-shard {MAIN}")
     assert [*map(len, shards_of(machines))] == [2, 2, 2, 2]

@@ -1,0 +1,44 @@
+"""`add-shard` and `remove-shard` on a local, durable cluster."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import redis
+
+pytestmark = pytest.mark.usefixtures("default_mode")
+
+
+def sizes(status: dict[str, Any]) -> list[tuple[int, int]]:
+    """The slots and the replicas of each primary."""
+    replicas = Counter(node["primary_id"] for node in status["nodes"])
+    return sorted((n["slot_count"], replicas[n["id"]]) for n in status["nodes"] if n["role"] == "primary")
+
+
+def test_a_repeated_command_finishes_the_shard_that_it_began(ctl: Any, create: Callable[..., int]) -> None:
+    first = create(4, 1)
+    ctl("add-node", "--yes")
+    assert "add a node as a replica" in ctl("add-shard", "--dry-run")
+    assert sizes(ctl.json("add-shard", "--yes")) == [(5461, 1), (5461, 1), (5462, 1)]
+    assert sizes(ctl.json("remove-shard", str(first + 5), "--yes")) == [(8192, 1), (8192, 1)]
+    assert len(ctl.cluster.nodes) == 4
+    ctl("check")
+
+
+def test_one_shard_grows_only_if_no_application_needs_it(
+    ctl: Any, create: Callable[..., int], free_port: Callable[[], int]
+) -> None:
+    first = create(3, 2, "--one-shard", "--proxy-port", str(port := free_port()))
+    assert "the only shard" in ctl("remove-shard", str(first), "--yes", status=1)
+    with redis.Redis(port=port) as client:
+        client.set("a", "value")
+        client.rename("a", "b")
+        assert "1 request that several shards would refuse" in ctl("add-shard", "--yes", status=1)
+        assert len(ctl.cluster.nodes) == 3
+        client.config_resetstat()
+        grown = ctl.json("add-shard", "--replicas", "1", "--yes")
+        assert sizes(grown) == [(8192, 1), (8192, 2)]
+        assert client.get("b") == b"value"
