@@ -12,7 +12,7 @@ from ctl.snapshot import Address
 from ctl.text import listed
 
 FIRST_PORT, PROXY_PORT = 7000, 7379
-METRICS_OFFSET, BUS_OFFSET = 2000, 10_000
+METRICS_OFFSET, BUS_OFFSET = 2121, 10_000
 MACHINES_MIN = 3
 NODES_PER_MACHINE = 2
 """As many as fit into the default `maxmemory`, with room for snapshots and buffers."""
@@ -47,6 +47,12 @@ class Setup:
     metrics: bool = False
     backups: bool = False
     directives: tuple[str, ...] = ()
+    balancer: str = ""
+
+    @property
+    def host(self) -> str:
+        """What applications connect to, if that outlives any machine."""
+        return self.address or self.balancer
 
 
 def node_conf(setup: Setup, machine: Machine, port: int, password: str) -> str:
@@ -69,8 +75,8 @@ def node_conf(setup: Setup, machine: Machine, port: int, password: str) -> str:
         "repl-diskless-sync-delay": "0",
         **proxy_directives(PROXY_PORT, tls=True, one_shard=setup.one_shard),
     }
-    if setup.address:
-        directives["cluster-announce-proxy-endpoint"] = f"{setup.address}:{PROXY_PORT}"
+    if setup.host:
+        directives["cluster-announce-proxy-endpoint"] = str(Address(setup.host, PROXY_PORT))
     if setup.metrics:
         directives |= {"metrics-port": str(port + METRICS_OFFSET), "metrics-bind": machine.ip}
     return _lines([*map(" ".join, directives.items()), *setup.directives])

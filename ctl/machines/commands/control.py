@@ -115,7 +115,7 @@ def renew_certificates(
 ) -> None:
     """All certificates are from one authority, so old and new ones work together, and it can be repeated."""
     if pair is not None:
-        hosts = [*(each.ip for each in cluster.machines), cluster.setup.address]
+        hosts = [*(each.ip for each in cluster.machines), cluster.setup.host]
         certificates.require_usable(*pair, str(cluster.authority), hosts)
     elif certificates.own_identity(cluster):
         raise UsageError(f"{cluster.name} has your own certificate", "Give --new-cert and --new-key.")

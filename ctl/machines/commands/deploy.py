@@ -46,6 +46,12 @@ def _name(text: str) -> str:
     return text
 
 
+def _host(text: str) -> str:
+    if not re.fullmatch(r"[\w.-]+", text, re.ASCII):
+        raise click.BadParameter("give a name or an IPv4 address, without a port")
+    return text
+
+
 @click.command("deploy", cls=CreateVerb, example="ctl cluster deploy 10.0.0.1 10.0.0.2 10.0.0.3")
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
 @click.option(
@@ -54,8 +60,11 @@ def _name(text: str) -> str:
 @click.option(
     "--address", type=IPv4Address, metavar="IP", help="A free address that moves to a working machine."
 )
+@click.option(
+    "--balancer", type=_host, metavar="HOST", help="Your load balancer, instead; implies --metrics."
+)
 @click.option("--backups", is_flag=True, help=f"Back up every night, to {BACKUP_MACHINES} of the machines.")
-@click.option("--metrics", is_flag=True, help="Serve metrics, without a password, on ports from 9000.")
+@click.option("--metrics", is_flag=True, help="Serve metrics, without a password, on ports from 9121.")
 @click.option("--one-shard", is_flag=True, help="Take any keys, like a single server: one node per machine.")
 @click.option("--cert", type=_FILE, help="Your own certificate, for the IP addresses of all machines.")
 @click.option("--key", type=_FILE, help="The key of --cert.")
@@ -70,6 +79,7 @@ def command(
     machines: tuple[str, ...],
     name: str,
     address: IPv4Address | None,
+    balancer: str | None,
     backups: bool,
     metrics: bool,
     one_shard: bool,
@@ -97,7 +107,12 @@ def command(
         raise UsageError(
             "--cert, --key and --cacert must be given together", "Without them, ctl makes its own."
         )
-    setup = Setup(one_shard, str(address or ""), metrics, backups, _directives(ctx.meta.get(DIRECTIVES, [])))
+    if address and balancer:
+        raise UsageError("--address and --balancer are mutually exclusive", "Give only one of them.")
+    directives = _directives(ctx.meta.get(DIRECTIVES, []))
+    setup = Setup(
+        one_shard, str(address or ""), metrics or bool(balancer), backups, directives, balancer or ""
+    )
     is_new = name not in record.names()
     cluster = DeployedCluster(name, secrets.token_urlsafe(24), setup, ()) if is_new else record.load(name)
     found = run(lambda: check_machines(cluster, machines))
@@ -107,7 +122,7 @@ def command(
     else:
         cluster = _repeated(cluster, [each.ip for each in found], setup, cert)
     if cert and key and cacert:
-        certificates.require_usable(cert, key, cacert, [*(each.ip for each in found), setup.address])
+        certificates.require_usable(cert, key, cacert, [*(each.ip for each in found), setup.host])
     title = f"deploy {name} on {count(len(found), 'machine')}" + ("" if is_new else ", as far as needed")
     steps = _plan(cluster, is_new=is_new, has_own=bool(cert))
     if not agree(title, steps, (), dry_run=dry_run, yes=yes, as_json=as_json):
@@ -141,6 +156,7 @@ def _repeated(cluster: DeployedCluster, ips: list[str], setup: Setup, cert: str 
     is_changed = {
         "--one-shard": setup.one_shard > before.one_shard,
         "--address": setup.address not in ("", before.address),
+        "--balancer": setup.balancer not in ("", before.balancer),
         "--metrics": setup.metrics > before.metrics,
         "--cert": cert and not certificates.own_identity(cluster),
         "directives": cluster.is_formed and setup.directives not in ((), before.directives),
@@ -210,6 +226,6 @@ def _show(cluster: DeployedCluster, snapshot: ClusterSnapshot, notes: list[str],
         return
     print_status(stdout(), snapshot, label="ok")
     click.echo(f"\nURL             {url}\nCA certificate  {cluster.authority}")
-    if not cluster.setup.address:
-        say("The URL names one machine, but all serve that port. Put a load balancer in front of them.")
+    if not cluster.setup.host:
+        say("The URL names one machine. All serve that port, so give applications the others as fallbacks.")
     say(f"Next: `ctl cluster doctor --cluster {cluster.name}`")

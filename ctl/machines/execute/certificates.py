@@ -55,7 +55,7 @@ def identity_for(cluster: DeployedCluster, machine: Machine) -> bytes:
     signer = serialization.load_pem_private_key((cluster.directory / AUTHORITY_KEY).read_bytes(), None)
     assert isinstance(signer, ec.EllipticCurvePrivateKey)
     key = ec.generate_private_key(ec.SECP256R1())
-    hosts = [x509.IPAddress(ip_address(each)) for each in (machine.ip, cluster.setup.address) if each]
+    hosts = [_host(each) for each in (machine.ip, cluster.setup.host) if each]
     purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     builder = (
         _builder(_name(machine.ip), authority.subject, key, NODE_DAYS)
@@ -79,6 +79,13 @@ def _builder(
     return builder.not_valid_after(now + timedelta(days)).add_extension(
         x509.SubjectKeyIdentifier.from_public_key(public), critical=False
     )
+
+
+def _host(text: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(text))
+    except ValueError:
+        return x509.DNSName(text)
 
 
 def _name(text: str) -> x509.Name:

@@ -54,7 +54,7 @@ class DeployedCluster:
     @property
     def endpoint(self) -> Address:
         """Where applications connect."""
-        return Address(self.setup.address or self.machines[0].ip, PROXY_PORT)
+        return Address(self.setup.host or self.machines[0].ip, PROXY_PORT)
 
     def find(self, name: str) -> Machine | None:
         return next((each for each in self.machines if name in (each.name, each.ip)), None)
