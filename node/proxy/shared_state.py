@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import secrets
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Sequence
 from typing import Any
 
 import trio
@@ -108,7 +108,7 @@ class SharedState:
             "shares_settings": True,  # Remove in 0.16: without it, 0.14 expects directives here
         }
 
-    def _send(self, members: Iterable[Member], note: dict[str, Any]) -> None:
+    def _send(self, members: Sequence[Member], note: dict[str, Any]) -> None:
         self._notes.send(members, json.dumps(note).encode())
 
     def received(self, sender: str, payload: bytes) -> None:
