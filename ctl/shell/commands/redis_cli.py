@@ -24,7 +24,6 @@ _REMEDIES = {
     "-d -D --csv --quoted-json": "write --json or --raw",
     "--askpass": "set SHOAL_PASSWORD",
     "--bigkeys --memkeys --keystats": "run `ctl cluster memory`",
-    "--cluster": "see `ctl cluster --help`",
     "--eval": 'write EVAL "$(cat FILE)" NUMKEYS KEY... ARG...',
     "--hotkeys": "run `ctl cluster hot-keys`",
     "--latency --latency-dist --latency-history": "run `ctl cluster dashboard`",
