@@ -23,7 +23,6 @@ from ctl.doctor.execute import examine
 from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
 from ctl.health.commands.findings import fail_on_option, report_findings
-from ctl.health.plan.findings.stopped import suggest_start
 from ctl.memory.execute import SAMPLED_KEYS
 from ctl.memory.render import coverage, sample_document
 from ctl.text import one_line
@@ -64,7 +63,7 @@ def command(
     why = next(
         (node.problem for node in scan.nodes.values() if node.problem), "`ctl cluster memory` scans all"
     )
-    findings = suggest_start(diagnose(examination), examination.snapshot, where.startable)
+    findings = where.remedied(diagnose(examination), examination.snapshot)
     errors = [each for each in findings if each.severity == "error"]  # warnings are advice, not ill health
     report_findings(
         summary(examination.snapshot, errors),

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
 from ctl.core.plan.proxy import proxy_directives
 from ctl.core.plan.steps import ArgumentError
-from ctl.snapshot import Address
+from ctl.health.plan.findings.finding import Finding
+from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import listed
 
 FIRST_PORT, PROXY_PORT = 7000, 7379
@@ -110,6 +111,20 @@ def backup_environment(machines: Sequence[Machine], machine: Machine, password: 
 
 def _lines(lines: Iterable[str]) -> str:
     return "\n".join(["# Written by ctl, which may replace it.", *lines, ""])
+
+
+def suggest_replacement(
+    findings: Sequence[Finding], snapshot: ClusterSnapshot, machines: Sequence[Machine]
+) -> list[Finding]:
+    """While all nodes of a machine are down, one command takes the place of adding and forgetting nodes."""
+    down = {m.host for m in snapshot.members} - {m.host for m in snapshot.members if m.reachable}
+    if (lost := next((each for each in machines if each.ip in down), None)) is None:
+        return list(findings)
+    action = f"Bring {lost.name} back, or run: ctl cluster replace-machine {lost.name} NEW"
+    return [
+        replace(each, action=action) if "add-node" in each.action or "--forget" in each.action else each
+        for each in findings
+    ]
 
 
 def select(machines: Sequence[Machine], names: Sequence[str]) -> list[Address]:

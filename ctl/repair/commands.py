@@ -35,7 +35,6 @@ from ctl.core.render.progress import progress
 from ctl.core.render.terminal import warn
 from ctl.errors import EXIT_FAILED
 from ctl.health.plan.check import check
-from ctl.health.plan.findings.stopped import suggest_start
 from ctl.inspection import Inspection
 from ctl.repair.execute.fix import can_lock, carry_out, diagnose, diagnose_afterwards, stable_inspection
 from ctl.repair.plan.fix import Diagnosis, FixOptions, dead_member
@@ -159,7 +158,7 @@ async def _repair(
 def _report(
     where: ClusterTarget, done: Diagnosis, looked: Inspection, after: Diagnosis, *, as_json: bool
 ) -> None:
-    findings = suggest_start(check(looked), looked.snapshot, where.startable)
+    findings = where.remedied(check(looked), looked.snapshot)
     if as_json:
         listed: list[json_output.Json] = [json_output.finding(finding) for finding in findings]
         left = document(after)["left"]

@@ -82,7 +82,7 @@ def command(
     synchronised and the others reach it. If that fails, it goes back to its old version and the
     upgrade stops; `ctl cluster resume` continues it, and `ctl cluster rollback` undoes it. Without NODES, all
     are upgraded. Shoal nodes must run at least the previous release. The machines of a deployed cluster get a
-    copy of this ctl's installation.
+    copy of this ctl's installation; to go back, upgrade with the former ctl.
     """
     opts = ChangeOptions.of(options)
     is_deployed = opts.where.deployed is not None and restart_command is None

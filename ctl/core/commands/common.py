@@ -31,9 +31,12 @@ from ctl.core.plan.clusters import clusters_in
 from ctl.core.render.console import say
 from ctl.core.render.program_name import ADDRESSES, DEPLOYED, as_typed, for_this_cluster
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES, CtlError, UsageError
+from ctl.health.plan.findings.finding import Finding
+from ctl.health.plan.findings.stopped import suggest_start
 from ctl.local.execute.cluster import LocalCluster, load, require_original
 from ctl.machines.execute import record
 from ctl.machines.execute.record import DeployedCluster
+from ctl.machines.plan import suggest_replacement
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, pinned
 from ctl.text import one_line, without_urls
 
@@ -138,6 +141,12 @@ class ClusterTarget:
         """The nodes that ctl has started."""
         recorded = self.local or self.deployed
         return list(recorded.addresses) if recorded else []
+
+    def remedied(self, findings: Sequence[Finding], snapshot: ClusterSnapshot) -> list[Finding]:
+        """The findings, with the commands that suit nodes which ctl has started."""
+        if self.deployed is not None:
+            return suggest_replacement(findings, snapshot, self.deployed.machines)
+        return suggest_start(findings, snapshot, self.startable)
 
     @property
     def startable(self) -> list[Address]:

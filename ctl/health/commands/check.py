@@ -23,7 +23,6 @@ from ctl.core.render import json_output
 from ctl.core.render.cluster import summary
 from ctl.health.commands.findings import fail_on_option, report_findings
 from ctl.health.plan.check import check
-from ctl.health.plan.findings.stopped import suggest_start
 from ctl.inspection import Inspection
 
 
@@ -49,7 +48,7 @@ def command(
     """
     where = target(addr, directory, user, password)
     looked = run(lambda: inspect_target(where))
-    findings = suggest_start(check(looked), looked.snapshot, where.startable)
+    findings = where.remedied(check(looked), looked.snapshot)
     found = {finding.code for finding in findings}
     findings += [each for each in unfinished_findings(where.local, looked.snapshot) if each.code not in found]
     brief = looked.snapshot.is_large and not show_all

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from ctl.core.execute.connect.tls import check_certificate
+from ctl.errors import UsageError
 from ctl.machines.execute.record import DeployedCluster
 from ctl.machines.plan import Machine
 
@@ -36,7 +37,11 @@ def make_authority(cluster: DeployedCluster) -> None:
 def require_usable(certificate: str, key: str, authority: str, hosts: Iterable[str]) -> None:
     """Raises UsageError unless nodes at all these addresses can serve and connect with the certificate."""
     for host in filter(None, hosts):
-        check_certificate(certificate, key, authority, host, as_client=True)
+        try:
+            check_certificate(certificate, key, authority, host, as_client=True)
+        except UsageError as error:
+            hint = "It must be from the cluster's CA, for servers and clients, and name every address."
+            raise UsageError(error.text, hint) from None
 
 
 def use_own(cluster: DeployedCluster, certificate: str, key: str) -> None:

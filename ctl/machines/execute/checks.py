@@ -10,6 +10,7 @@ from ipaddress import ip_address
 from ctl.core.execute.connect.fleet import concurrently
 from ctl.errors import CtlError
 from ctl.machines.execute import ssh
+from ctl.machines.execute.certificates import own_identity, require_usable
 from ctl.machines.execute.install import OWNER, interface_script, owner_of
 from ctl.machines.execute.record import DeployedCluster
 from ctl.machines.execute.release import LINK, PYTHON
@@ -51,6 +52,8 @@ async def check_machines(cluster: DeployedCluster, names: Sequence[str]) -> list
     ips = [each.ip for each in machines]
     if twice := next((ip for ip in ips if ips.count(ip) > 1), None):
         raise CtlError(f"the machine {twice} is named twice", "Copies must be on different machines.")
+    if cluster.machines and (own := own_identity(cluster)):
+        require_usable(str(own), str(own), str(cluster.authority), ips)
     return machines
 
 
@@ -76,7 +79,7 @@ async def _check(cluster: DeployedCluster, name: str) -> Machine:
         raise CtlError(f"{name} is not reached at an address of its own", "Name it as the other machines do.")
     if address and not facts["interface"]:
         raise CtlError(f"{address} is not in a network of {name}", "--address takes a free address there.")
-    if not (cluster.authority.exists() and facts["owner"] == owner_of(cluster)):
+    if not (cluster.find(facts["ip"]) and facts["owner"] == owner_of(cluster)):
         _require_unused(name, facts, has_metrics=cluster.setup.metrics)
     return Machine(name, facts["ip"])
 

@@ -31,6 +31,7 @@ from ctl.machines.plan import (
 OWNER, UNITS = "/etc/shoal/cluster", "/etc/systemd/system"
 ADDRESS_UNIT, BACKUP_TIMER = "shoal-address.service", "shoal-backup.timer"
 _UNIT_FILES = ("shoal-node@.service", "shoal-backup.service", BACKUP_TIMER, ADDRESS_UNIT)
+_REFUSAL = "{ echo it is not a machine of this cluster >&2; exit 1; }"
 _PUBLIC = (AUTHORITY, UNITS)
 
 
@@ -50,12 +51,11 @@ def units_of(ports: Iterable[int]) -> str:
     return " ".join(f"shoal-node@{port}" for port in ports)
 
 
-def as_owner(cluster: DeployedCluster, script: str) -> str:
-    """The address may have passed to another cluster's machine. One that has been emptied needs nothing."""
-    refusal = "{ echo it belongs to another cluster >&2; exit 1; }"
-    return (
-        f'[ ! -e {OWNER} ] || [ "$(cat {OWNER})" = {shlex.quote(owner_of(cluster))} ] || {refusal}\n{script}'
-    )
+def as_owner(cluster: DeployedCluster, script: str, *, if_unmarked: str = _REFUSAL) -> str:
+    """Guards a script, since the address may have passed to a machine that runs other nodes."""
+    mark = shlex.quote(owner_of(cluster))
+    is_ours = f'[ "$(cat {OWNER})" = {mark} ] || {_REFUSAL}'
+    return f"if [ -e {OWNER} ]; then {is_ours}; else {if_unmarked}; fi\n{script}"
 
 
 async def on_each(machines: Iterable[Machine], work: Callable[[Machine], Awaitable[object]]) -> None:
@@ -141,17 +141,16 @@ async def remove_nodes(cluster: DeployedCluster, machine: Machine, ports: Iterab
         f"rm -rf /var/lib/shoal/{port} /var/lib/private/shoal/{port} /etc/shoal/{port}.conf"
         for port in ports
     )
-    await ssh.run(machine.name, "remove the nodes", as_owner(cluster, script))
+    await ssh.run(machine.name, "remove the nodes", as_owner(cluster, script, if_unmarked="exit 0"))
 
 
 async def uninstall(cluster: DeployedCluster, machine: Machine) -> None:
     """Removes all but the backups."""
     await remove_nodes(cluster, machine, machine.ports)
     files = " ".join(f"{UNITS}/{name}" for name in _UNIT_FILES)
-    script = f"""[ -e {OWNER} ] || exit 0
-[ ! -e {UNITS}/{ADDRESS_UNIT} ] || systemctl disable --now {ADDRESS_UNIT} {BACKUP_TIMER}
+    script = f"""[ ! -e {UNITS}/{ADDRESS_UNIT} ] || systemctl disable --now {ADDRESS_UNIT} {BACKUP_TIMER}
 rm -rf {files} {release.LINK} {release.RELEASES} /etc/shoal; systemctl daemon-reload"""
-    await ssh.run(machine.name, "remove Shoal", as_owner(cluster, script))
+    await ssh.run(machine.name, "remove Shoal", as_owner(cluster, script, if_unmarked="exit 0"))
 
 
 async def _put(
@@ -169,4 +168,5 @@ async def _put(
             entry.size, entry.mode = len(content), 0o644 if path.startswith(_PUBLIC) else 0o600
             archive.addfile(entry, io.BytesIO(content))
     script = f"umask 022; tar -xm -C /; sync -f /etc/shoal; {then}"
-    return await ssh.run(machine.name, what, as_owner(cluster, script), data.getvalue())
+    guarded = as_owner(cluster, script, if_unmarked="true" if OWNER in files else _REFUSAL)
+    return await ssh.run(machine.name, what, guarded, data.getvalue())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from ctl.core.execute.connect.fleet import Fleet
@@ -26,13 +26,23 @@ async def start_node(cluster: DeployedCluster, node: Address, fleet: Fleet) -> D
     return cluster
 
 
-async def stop_node(cluster: DeployedCluster, node: Address, *, remove: bool) -> DeployedCluster:
+async def stop_node(
+    cluster: DeployedCluster, node: Address, note: Callable[[str], None], *, remove: bool
+) -> DeployedCluster:
+    """A dead machine must not keep its node in the cluster."""
     machine = cluster.machine(node.host)
-    if not remove:
-        await install.control(cluster, machine, "stop", [node.port])
-        return cluster
-    await install.remove_nodes(cluster, machine, [node.port])
-    return cluster.with_node(node, exists=False)
+    try:
+        if remove:
+            await install.remove_nodes(cluster, machine, [node.port])
+        else:
+            await install.control(cluster, machine, "stop", [node.port])
+    except UnreachableError:
+        note(f"{machine.name} does not answer, so {node} keeps its files. {lost_hint(cluster, machine)}")
+    return cluster.with_node(node, exists=False) if remove else cluster
+
+
+def lost_hint(cluster: DeployedCluster, machine: Machine) -> str:
+    return f"If it is lost, run `ctl cluster replace-machine {machine.name} NEW --cluster {cluster.name}`."
 
 
 async def require_answers(fleet: Fleet, nodes: list[Address]) -> None:
@@ -59,7 +69,8 @@ async def add_machines(cluster: DeployedCluster, machines: Sequence[Machine]) ->
 async def retire(cluster: DeployedCluster, machine: Machine, ports: Sequence[int] | None) -> str:
     """Removes these nodes, or else the whole machine. Returns a note if that is left to the operator."""
     for port in ports or ():
-        await stop_node(cluster, Address(machine.ip, port), remove=True)
+        await install.remove_nodes(cluster, machine, [port])
+        cluster.with_node(Address(machine.ip, port), exists=False)
     if ports is not None:
         return ""
     note = ""

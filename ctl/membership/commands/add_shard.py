@@ -22,7 +22,13 @@ from ctl.machines.execute.checks import check_machines
 from ctl.machines.execute.nodes import add_machines, update_services
 from ctl.machines.plan import NODES_PER_MACHINE, Machine
 from ctl.membership.commands.add_node import adding
-from ctl.membership.plan.shards import least_used, require_shardable, unfinished_shard, usual_copies
+from ctl.membership.plan.shards import (
+    least_used,
+    require_healthy,
+    require_shardable,
+    unfinished_shard,
+    usual_copies,
+)
 from ctl.settings.plan import plan_set_config
 from ctl.slots.plan.moves import require_stable_slots
 from ctl.slots.plan.one_shard import ONE_SHARD, turning_off
@@ -53,6 +59,7 @@ def command(places: tuple[str, ...], replicas: int | None, **options: Any) -> No
     opts = ChangeOptions.of(options)
     snapshot = run(opts.location.look)
     require_stable_slots(snapshot)
+    require_healthy(snapshot)
     require_shardable(snapshot)
     if places and replicas not in (None, len(places) - 1):
         raise UsageError("--replicas does not match the nodes that are named", "Leave it out.")

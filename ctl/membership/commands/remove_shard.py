@@ -35,6 +35,9 @@ def command(node: str, **options: Any) -> None:
         steps = plan_remove_shard(snapshot, shard, opts.where.own)
         names = listed(each.name for each in shard)
         ends = [f"The data files of {names} are removed."] if isinstance(steps[-1], Stop) else []
+        if opts.where.deployed and not opts.where.deployed.setup.host:
+            unused = {m.host for m in shard} - {m.host for m in snapshot.members if m not in shard}
+            ends += [f"{host} will have no node, so applications must not use it." for host in sorted(unused)]
         once = "Once a node is forgotten, the removal cannot be rolled back, only finished."
         risks = (*after_removal(snapshot, shard[0]), once, *ends)
         return await build(fleet, snapshot, "remove-node", f"remove the shard of {names}", steps, *risks)

@@ -60,7 +60,9 @@ def command(old: str, new: str, **options: Any) -> None:
         f"forget {listed(each.name for each in leaving)}" * bool(leaving),
         f"remove Shoal and its data from {former.name}, if it answers" * (not is_rebuilt),
     ]
-    if not may_begin(opts, title, steps):
+    moves_url = not (deployed.setup.address or is_rebuilt)
+    risks = [f"Applications or a balancer that use {former.ip} must change to {machine.ip}."] * moves_url
+    if not may_begin(opts, title, steps, risks):
         return
     run(lambda: add_machines(deployed, [machine]))
     stages: list[Stage] = [

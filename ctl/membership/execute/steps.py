@@ -106,7 +106,9 @@ async def stop_node(context: ChangeContext, step: Stop) -> None:
 async def _end_node(context: ChangeContext, address: Address, *, remove: bool) -> None:
     """Stops a node that ctl has started. With `remove`, deletes its files, but no kept copies."""
     if context.deployed is not None:
-        context.deployed = await machines.stop_node(context.deployed, address, remove=remove)
+        context.deployed = await machines.stop_node(
+            context.deployed, address, context.note_once, remove=remove
+        )
         return
     cluster = _local(context)
     for node in (each for each in cluster.nodes if remove and each.port == address.port):

@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 
 from ctl.changes.plan.change import Leave, Step, Stop
-from ctl.core.plan.steps import PlanError
+from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.membership.plan.add_remove import emptied
 from ctl.roles.plan.voters import before_leaving
 from ctl.slots.plan.moves import require_stable_slots
 from ctl.slots.plan.one_shard import ONE_SHARD, needing_requests
 from ctl.snapshot import Address, ClusterSnapshot, Member
-from ctl.text import count
+from ctl.text import count, listed
 
 
 def shard_of(snapshot: ClusterSnapshot, member: Member) -> list[Member]:
@@ -45,6 +45,12 @@ def least_used(snapshot: ClusterSnapshot, hosts: Collection[str], number: int) -
     return sorted(hosts, key=nodes.__getitem__)[:number]
 
 
+def require_healthy(snapshot: ClusterSnapshot, but: Collection[Member] = ()) -> None:
+    """Raises NoAnswerError. Slots and votes should not pass to shards that lack a copy."""
+    if down := [each.name for each in snapshot.members if not each.healthy and each not in but]:
+        raise NoAnswerError(f"{listed(down, 'is')} down", "`ctl cluster check` says what to do first.")
+
+
 def require_shardable(snapshot: ClusterSnapshot) -> None:
     """Raises PlanError if applications have relied on the one shard."""
     if snapshot.is_one_shard and (needed := needing_requests(snapshot)):
@@ -70,6 +76,7 @@ def plan_remove_shard(
 ) -> tuple[Step, ...]:
     """`own` are the addresses of the nodes that ctl started. Raises PlanError."""
     require_stable_slots(snapshot)
+    require_healthy(snapshot, but=shard[1:])
     if list(snapshot.slot_owners) == [shard[0]]:
         raise PlanError("this is the only shard", "`ctl cluster destroy` removes a whole cluster.")
     moves = emptied(snapshot, shard[0]) if shard[0].line.slots else ()

@@ -115,6 +115,9 @@ def test_life(machines: Machines) -> None:
     machines.power_off(holder)
     writer.await_progress()
     writer.errors.clear()
+    advice = f"replace-machine --cluster main m{holder} NEW"
+    wait_until(lambda: advice in machines.ctl("cluster check --cluster main", status=1))
+    assert "are down" in machines.ctl(f"cluster add-shard {MAIN}", status=3)
     assert "Erase it" in machines.ctl(f"cluster replace-machine m{holder} m4 {MAIN}")
     living = sorted({1, 2, 3, 4} - {holder})
     assert Counter(chain(*shards_of(machines))) == {address(each): 2 for each in living}
@@ -173,9 +176,14 @@ def test_failures_and_one_shard(machines: Machines) -> None:
     assert not machines.run(1, "ss -Hltn sport != :22")
     deployed = machines.document(deploy)
     writer = Writer(deployed)
-    machines.ctl(f"cluster replace-machine m2 {address(4)} {MAIN}")
+    assert "must change to" in machines.ctl(f"cluster replace-machine m2 {address(4)} {MAIN}")
     assert not machines.run(2, "ls -d /etc/shoal 2> /dev/null; true")
     machines.ctl(f"cluster add-shard {MAIN}")
     assert [*map(len, shards_of(machines))] == [3, 3]
     writer.verify()
     assert not writer.errors
+
+    machines.run(3, "rm /etc/shoal/cluster")  # as if the address had passed to nodes installed by hand
+    assert "not a machine of this cluster" in machines.ctl(f"cluster stop m3 {MAIN}", status=1)
+    machines.ctl(f"cluster destroy {MAIN}")
+    assert machines.run(3, "ls /var/lib/shoal").split() == ["7000", "7001"]
