@@ -14,7 +14,7 @@ from tools.docs.verbs import verb_contexts
 
 PLAIN_NUMBERS = re.compile(
     "count|db|depth|elements|hosts|keep_(last|daily|weekly|monthly)|keys|lines|max_errors|max_lost|nodes"
-    r"|\w*port|quorum|rate|replicas|sample|seed|sentinels|slot|threshold|zones"
+    r"|\w*port|quorum|rate|replicas|shards|sample|seed|sentinels|slot|threshold|zones"
 )
 """The numeric options that are not durations."""
 
