@@ -120,11 +120,13 @@ def suggest_replacement(
     down = {m.host for m in snapshot.members} - {m.host for m in snapshot.members if m.reachable}
     if (lost := next((each for each in machines if each.ip in down), None)) is None:
         return list(findings)
+    if not all(
+        any(m.healthy for m in (each, *snapshot.replicas_of(each.node_id))) for each in snapshot.slot_owners
+    ):
+        return list(findings)
     action = f"Bring {lost.name} back, or run: ctl cluster replace-machine {lost.name} NEW"
-    return [
-        replace(each, action=action) if "add-node" in each.action or "--forget" in each.action else each
-        for each in findings
-    ]
+    codes = ("failed", "no-replica", "voter-down")
+    return [replace(each, action=action) if each.code in codes else each for each in findings]
 
 
 def select(machines: Sequence[Machine], names: Sequence[str]) -> list[Address]:

@@ -93,8 +93,11 @@ def destroy(cluster: DeployedCluster, *, yes: bool, as_json: bool) -> None:
     machines = listed(each.name for each in cluster.machines)
     confirm(f"Remove {cluster.name} and all its data from {machines}?", yes=yes, as_json=as_json)
 
+    notes = ["The backups stay in /var/lib/shoal-backup."] * cluster.setup.backups
+
     async def remove(machine: Machine) -> None:
-        await install.uninstall(cluster, machine)
+        if note := await install.uninstall(cluster, machine):
+            notes.append(note)
         cluster.with_machines(lambda machines: (each for each in machines if each != machine))
 
     try:
@@ -103,11 +106,10 @@ def destroy(cluster: DeployedCluster, *, yes: bool, as_json: bool) -> None:
         hint = f"Repeat the command when it is back. If it is gone for good, delete {cluster.directory}."
         raise CtlError(error.text, hint, status=error.status) from error
     shutil.rmtree(cluster.directory)
-    notes = ["The backups stay in /var/lib/shoal-backup."] * cluster.setup.backups
     if as_json:
         say(json_output.text({"destroyed": [*map(str, cluster.addresses)], "notes": notes}))
     else:
-        say("\n".join([f"{count(len(cluster.addresses), 'node')} removed from {machines}", *notes]))
+        say("\n".join([f"removed {cluster.name}", *notes]))
 
 
 def renew_certificates(

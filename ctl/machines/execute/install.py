@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import io
+import re
 import shlex
 import tarfile
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -144,13 +145,17 @@ async def remove_nodes(cluster: DeployedCluster, machine: Machine, ports: Iterab
     await ssh.run(machine.name, "remove the nodes", as_owner(cluster, script, if_unmarked="exit 0"))
 
 
-async def uninstall(cluster: DeployedCluster, machine: Machine) -> None:
-    """Removes all but the backups."""
-    await remove_nodes(cluster, machine, machine.ports)
+async def uninstall(cluster: DeployedCluster, machine: Machine) -> str:
+    """Removes all but the backups, also nodes that left while it was down. Returns a note, if one is due."""
+    listing = as_owner(cluster, "ls /etc/shoal", if_unmarked="exit 0")
+    if not (names := (await ssh.run(machine.name, "list the nodes", listing)).split()):
+        return f"{machine.name} has no installation of {cluster.name}, so nothing was removed there."
+    await remove_nodes(cluster, machine, [int(n[:-5]) for n in names if re.fullmatch(r"\d+\.conf", n)])
     files = " ".join(f"{UNITS}/{name}" for name in _UNIT_FILES)
     script = f"""[ ! -e {UNITS}/{ADDRESS_UNIT} ] || systemctl disable --now {ADDRESS_UNIT} {BACKUP_TIMER}
 rm -rf {files} {release.LINK} {release.RELEASES} /etc/shoal; systemctl daemon-reload"""
-    await ssh.run(machine.name, "remove Shoal", as_owner(cluster, script, if_unmarked="exit 0"))
+    await ssh.run(machine.name, "remove Shoal", as_owner(cluster, script))
+    return ""
 
 
 async def _put(

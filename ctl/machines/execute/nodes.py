@@ -73,9 +73,8 @@ async def retire(cluster: DeployedCluster, machine: Machine, ports: Sequence[int
         cluster.with_node(Address(machine.ip, port), exists=False)
     if ports is not None:
         return ""
-    note = ""
     try:
-        await install.uninstall(cluster, machine)
+        note = await install.uninstall(cluster, machine)
     except CtlError as error:
         note = f"{error.text}. Erase it before you use it again: it may have data and the password."
     cluster.with_machines(lambda machines: (each for each in machines if each.ip != machine.ip))

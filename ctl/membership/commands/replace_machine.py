@@ -19,7 +19,7 @@ from ctl.core.render.console import say
 from ctl.errors import UsageError
 from ctl.machines.execute.checks import check_machines
 from ctl.machines.execute.nodes import add_machines, retire, update_services
-from ctl.machines.plan import Machine
+from ctl.machines.plan import MACHINES_MIN, Machine
 from ctl.membership.commands.add_node import adding
 from ctl.membership.plan.shards import plan_leaving, shard_of
 from ctl.roles.plan.failover import best_replica
@@ -51,7 +51,8 @@ def command(old: str, new: str, **options: Any) -> None:
     leaving = [m for m in snapshot.members if m.host == former.ip and not (is_rebuilt and m.reachable)]
     silent = [at for at, why in snapshot.unreachable.items() if at.host == former.ip and "no answer" in why]
     opts = replace(opts, connect=lambda: Deployment(LiveFleet(credentials, silent)))
-    lacking = _lacking(snapshot, leaving, machine, _copies(snapshot, leaving, machine))
+    copies = max(_copies(snapshot, leaving, machine), MACHINES_MIN if snapshot.is_one_shard else 0)
+    lacking = _lacking(snapshot, leaving, machine, copies)
     title, ids = f"replace {former.name} with {machine.name}", {each.node_id for each in leaving}
     steps = [
         f"install Shoal on {machine.name}",

@@ -76,7 +76,7 @@ def plan_remove_shard(
 ) -> tuple[Step, ...]:
     """`own` are the addresses of the nodes that ctl started. Raises PlanError."""
     require_stable_slots(snapshot)
-    require_healthy(snapshot, but=shard[1:])
+    require_healthy(snapshot, but=[each for each in shard if not each.line.slots])
     if list(snapshot.slot_owners) == [shard[0]]:
         raise PlanError("this is the only shard", "`ctl cluster destroy` removes a whole cluster.")
     moves = emptied(snapshot, shard[0]) if shard[0].line.slots else ()

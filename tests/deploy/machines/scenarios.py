@@ -185,5 +185,5 @@ def test_failures_and_one_shard(machines: Machines) -> None:
 
     machines.run(3, "rm /etc/shoal/cluster")  # as if the address had passed to nodes installed by hand
     assert "not a machine of this cluster" in machines.ctl(f"cluster stop m3 {MAIN}", status=1)
-    machines.ctl(f"cluster destroy {MAIN}")
+    assert "m3 has no installation of main" in machines.ctl(f"cluster destroy {MAIN}")
     assert machines.run(3, "ls /var/lib/shoal").split() == ["7000", "7001"]
