@@ -6,6 +6,8 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 CLIENT = """
 import sys
 from redis.cluster import RedisCluster
@@ -41,6 +43,7 @@ python client.py "$(ls data/second | head -1)" check
 """
 
 
+@pytest.mark.slow
 def test_every_line_works_as_typed_under_load(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 
@@ -73,6 +74,7 @@ def test_every_line_for_several_machines_works_as_typed(
     assert "10.0.0.1:7000" not in status
 
 
+@pytest.mark.slow
 def test_a_cluster_grows_shrinks_and_is_upgraded_under_load(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int]
 ) -> None:
