@@ -40,11 +40,9 @@ x-node: &node
     # Remove in 0.16: transactions across shards go on while some containers still run 0.14.
     - --cluster-proxy-transactions
     - "yes"
-    # For the balancer's health checks, and for Prometheus. This port is not published.
-    - --metrics-port
-    - "9121"
-    - --metrics-bind
-    - 0.0.0.0
+    # For the balancer's health checks.
+    - --cluster-proxy-ready-port
+    - "7380"
     # Of mem_limit. The rest is for the process and for the writes that wait for replicas: keep their limit at
     # about a tenth of it. Below 1g, lower both (docs/memory.md).
     - --maxmemory

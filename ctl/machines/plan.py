@@ -12,7 +12,7 @@ from ctl.health.plan.findings.finding import Finding
 from ctl.snapshot import Address, ClusterSnapshot
 from ctl.text import listed
 
-FIRST_PORT, PROXY_PORT = 7000, 7379
+FIRST_PORT, PROXY_PORT, READY_PORT = 7000, 7379, 7380
 METRICS_OFFSET, BUS_OFFSET = 2121, 10_000
 MACHINES_MIN = 3
 NODES_PER_MACHINE = 2
@@ -78,6 +78,8 @@ def node_conf(setup: Setup, machine: Machine, port: int, password: str) -> str:
     }
     if setup.host:
         directives["cluster-announce-proxy-endpoint"] = str(Address(setup.host, PROXY_PORT))
+    if setup.balancer:
+        directives["cluster-proxy-ready-port"] = str(READY_PORT)
     if setup.metrics:
         directives |= {"metrics-port": str(port + METRICS_OFFSET), "metrics-bind": machine.ip}
     return _lines([*map(" ".join, directives.items()), *setup.directives])
@@ -127,6 +129,16 @@ def suggest_replacement(
     action = f"Bring {lost.name} back, or run: ctl cluster replace-machine {lost.name} NEW"
     codes = ("failed", "no-replica", "voter-down")
     return [replace(each, action=action) if each.code in codes else each for each in findings]
+
+
+def suggest_renewal(findings: Sequence[Finding]) -> list[Finding]:
+    """ctl makes the certificates of a deployed cluster itself."""
+    return [
+        replace(each, action=each.action.removesuffix(" --new-cert FILE --new-key FILE"))
+        if each.code == "certificate-expiry" and "--new-cacert" not in each.action
+        else each
+        for each in findings
+    ]
 
 
 def select(machines: Sequence[Machine], names: Sequence[str]) -> list[Address]:

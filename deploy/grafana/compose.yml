@@ -4,6 +4,30 @@
 # Paths are relative to docker-compose.yml. The nodes' metrics are reachable only inside the Compose network.
 
 services:
+  node-1:
+    command: [--port, "${SHOAL_NODE_1_PORT:-7000}", --cluster-port, "17000",
+              --metrics-port, "9121", --metrics-bind, "0.0.0.0"]
+
+  node-2:
+    command: [--port, "${SHOAL_NODE_2_PORT:-7001}", --cluster-port, "17001",
+              --metrics-port, "9121", --metrics-bind, "0.0.0.0"]
+
+  node-3:
+    command: [--port, "${SHOAL_NODE_3_PORT:-7002}", --cluster-port, "17002",
+              --metrics-port, "9121", --metrics-bind, "0.0.0.0"]
+
+  node-4:
+    command: [--port, "${SHOAL_NODE_4_PORT:-7003}", --cluster-port, "17003",
+              --metrics-port, "9121", --metrics-bind, "0.0.0.0"]
+
+  node-5:
+    command: [--port, "${SHOAL_NODE_5_PORT:-7004}", --cluster-port, "17004",
+              --metrics-port, "9121", --metrics-bind, "0.0.0.0"]
+
+  node-6:
+    command: [--port, "${SHOAL_NODE_6_PORT:-7005}", --cluster-port, "17005",
+              --metrics-port, "9121", --metrics-bind, "0.0.0.0"]
+
   prometheus:
     image: prom/prometheus:v2.53.0
     volumes:

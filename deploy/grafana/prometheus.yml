@@ -1,4 +1,4 @@
-# Prometheus scrapes the nodes of docker-compose.yml.
+# Prometheus scrapes the nodes of docker-compose.yml, as extended by grafana/compose.yml.
 global:
   scrape_interval: 15s
 rule_files: [alerts.yml]

@@ -170,13 +170,13 @@ class NodeRunner:
             await _catch_up(services)
             services.server.listen()
             bus_listeners = self._bus_listeners()
-            metrics_server = self._metrics_server()
+            http_servers = self._http_servers()
             log.notice("Server initialized")
             reserve = mmap(-1, _RESERVE_BYTES, MAP_PRIVATE | MAP_ANONYMOUS)
             purge()  # what the imports have freed, megabytes if they had to compile
             services.memory.started()  # memory used up to here does not count as data
             try:
-                await self._serve(bus_listeners, metrics_server, pid_file)
+                await self._serve(bus_listeners, http_servers, pid_file)
             except* NoThreadError as refused:
                 raise CannotStartError(str(refused.exceptions[0])) from None
             except* MemoryError:
@@ -203,7 +203,7 @@ class NodeRunner:
             services.log.warning(f"The data could not be saved: {str(error) or 'out of memory'}")
 
     async def _serve(
-        self, bus_listeners: list[socket.socket], metrics_server: _Task | None, pid_file: PidFile
+        self, bus_listeners: list[socket.socket], http_servers: list[_Task], pid_file: PidFile
     ) -> None:
         services = self._services
         services.loading.expect()
@@ -216,8 +216,8 @@ class NodeRunner:
             nursery.start_soon(services.aof.run)
             nursery.start_soon(services.saving.run)
             nursery.start_soon(self._start, nursery, bus_listeners)
-            if metrics_server is not None:
-                nursery.start_soon(metrics_server)
+            for server in http_servers:
+                nursery.start_soon(server)
             await services.lifecycle.wait()
             self._manager.say_stopping()
             pid_file.remove()
@@ -288,16 +288,29 @@ class NodeRunner:
         except TlsError as error:
             raise CannotStartError(f"Failed to configure TLS: {error}") from None
 
-    def _metrics_server(self) -> _Task | None:
-        """Opens the metrics port, if there is one; returns the task that serves it. Raises ListenError."""
-        config = self._services.config
-        if not config[directives.METRICS_PORT]:
-            return None
-        from node.observe.metrics_http import serve_metrics  # other nodes do without h11
+    def _http_servers(self) -> list[_Task]:
+        """Opens the ports for metrics and health checks, and returns their tasks. Raises ListenError."""
+        config, report, tasks = self._services.config, self._services.errors.report, list[_Task]()
+        metrics_port, ready_port = (
+            config[directives.METRICS_PORT],
+            config[directives.CLUSTER_PROXY_READY_PORT],
+        )
+        if not (metrics_port or ready_port):
+            return tasks
+        from node.observe.http_ports import metrics_page, ready_page, serve_port  # others do without h11
 
-        addresses, port = config[directives.METRICS_BIND], config[directives.METRICS_PORT]
-        listeners = tcp_listeners(addresses, port, config[directives.TCP_BACKLOG])
-        return partial(serve_metrics, listeners, self._metrics, self._is_ready, self._services.errors.report)
+        backlog, is_shared = config[directives.TCP_BACKLOG], config[directives.CLUSTER_PROXY_REUSE_PORT]
+        if metrics_port:
+            listeners = tcp_listeners(config[directives.METRICS_BIND], metrics_port, backlog)
+            tasks.append(
+                partial(serve_port, listeners, "/metrics", partial(metrics_page, self._metrics), report)
+            )
+        if ready_port:
+            listeners = tcp_listeners(config[directives.BIND], ready_port, backlog, is_shared=is_shared)
+            tasks.append(
+                partial(serve_port, listeners, "/ready", partial(ready_page, self._is_ready), report)
+            )
+        return tasks
 
     def _is_ready(self) -> bool:
         return self._services.proxy is not None and self._services.proxy.is_ready()

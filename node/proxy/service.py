@@ -98,8 +98,8 @@ class Proxy:
         return self._is_leaving or self._port.absence in (LeaveReason.CUT_OFF, LeaveReason.ORDERED)
 
     def is_ready(self) -> bool:
-        """Whether a load balancer should send clients to this node's proxy port."""
-        return not self._is_leaving and self._port.can_serve()
+        """Whether a load balancer should send clients to the proxy port, which other nodes may share."""
+        return self._port.can_serve(is_leaving=self._is_leaving)
 
     async def drain(self) -> None:
         """Before a shutdown: closes the proxy ports until `resume`, and waits for their clients' replies."""

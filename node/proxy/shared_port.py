@@ -73,9 +73,14 @@ class SharedPort:
             with suppress(OSError):  # another node is testing the lock; the next update tries again
                 self._lock = self._bind(socket.SO_REUSEPORT)
 
-    def can_serve(self) -> bool:
-        """Whether this node has a proxy port, shared or not, and no reason to leave it."""
-        return bool(self._port) and self._reason_to_leave() is None
+    def can_serve(self, *, is_leaving: bool) -> bool:
+        """Whether this node or another that shares the port has no reason to leave it."""
+        if self._port and not is_leaving and self._reason_to_leave() is None:
+            return True
+        is_shared = self._port and self._config[directives.CLUSTER_PROXY_REUSE_PORT]
+        return (
+            bool(is_shared and self._config[directives.BIND]) and not self._lock and self._can_another_serve()
+        )
 
     def release(self) -> None:
         if self._lock is not None:

@@ -19,13 +19,15 @@ def overlay(compose_with: Any) -> Any:
     return compose_with(path="deploy/grafana/compose.yml").services
 
 
-def test_nodes_serve_metrics_only_inside_the_network(compose: Any, overlay: Any) -> None:
-    assert set(overlay) == {"prometheus", "grafana"}
-    for service in compose.nodes.values():
-        config = compose.config(service)
-        assert config[directives.METRICS_BIND] == ("0.0.0.0",)
-        assert config[directives.METRICS_PORT] == 9121
-        assert "9121" not in str(service["ports"])
+def test_nodes_are_as_they_were_but_for_their_metrics(compose: Any, overlay: Any) -> None:
+    assert set(overlay) - {"prometheus", "grafana"} == set(compose.nodes)
+    for name, service in compose.nodes.items():
+        assert set(overlay[name]) == {"command"}
+        plain, measured = compose.config(service), compose.config(service | overlay[name])
+        assert measured[directives.PORT] == plain[directives.PORT]
+        assert measured[directives.METRICS_BIND] == ("0.0.0.0",)
+        assert measured[directives.METRICS_PORT] == 9121
+        assert not plain[directives.METRICS_PORT]
 
 
 def test_prometheus_asks_all_nodes(compose: Any, overlay: Any, root: Path) -> None:

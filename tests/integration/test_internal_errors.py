@@ -451,7 +451,7 @@ def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
         f"http://127.0.0.1:{port}/metrics",
         urllib.request.build_opener(urllib.request.ProxyHandler({})),
     )
-    subject.break_once("node.observe.metrics_http:_reply")
+    subject.break_once("node.observe.http_ports:_reply")
     with pytest.raises(ConnectionError):
         opener.open(url, timeout=60)
     with opener.open(url, timeout=60) as page:

@@ -37,7 +37,7 @@ TESTING_WITHOUT = "asyncio click ctl gossip node pytest trio shoal.testing.super
 # The arguments or the configuration decide on these during the start.
 ONLY_AT_START = """
     node.app.forkserver node.app.run_sentinel node.base.processors node.net.worker_loops node.sentinel.service
-    node.observe.metrics_http node.persistence.check_rdb
+    node.observe.http_ports node.persistence.check_rdb
 """
 OF_CLUSTERS = (
     "gossip.",

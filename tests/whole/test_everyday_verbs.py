@@ -140,14 +140,13 @@ def test_every_everyday_verb(
             moves = [ctl(f"reshard --from {port + 1} --to {port + 2} --slots 1500 --yes")]
             fill()
             moves.append(ctl("rebalance --yes"))
-            ctl("add-node --yes")
-            ctl("rebalance --use-empty --yes")
+            ctl("add-shard --replicas 0 --yes")
             ctl(f"add-node --replica-of {port + 6} --yes")
             fill()
             ctl("backup backup --yes")
             ctl("verify")
             ctl(f"remove-node {port + 7} --yes")
-            moves.append(ctl(f"remove-node {port + 6} --yes"))
+            moves.append(ctl(f"remove-shard {port + 6} --yes"))
             for said in moves:
                 assert "in one step for clients" in said
                 assert ("will evict" in said) == is_full
@@ -156,6 +155,7 @@ def test_every_everyday_verb(
                 source.call("FLUSHALL")
                 source.call("DEBUG", "POPULATE", keys // 5, name, value_bytes)
                 ctl(f"import 127.0.0.1:{source.port} {options} --yes")
+            assert "moved slots" in ctl.run("audit")
             ctl("upgrade --yes")
             ctl("fix --yes")
             ctl("check")

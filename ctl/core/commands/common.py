@@ -36,7 +36,7 @@ from ctl.health.plan.findings.stopped import suggest_start
 from ctl.local.execute.cluster import LocalCluster, load, require_original
 from ctl.machines.execute import record
 from ctl.machines.execute.record import DeployedCluster
-from ctl.machines.plan import suggest_replacement
+from ctl.machines.plan import suggest_renewal, suggest_replacement
 from ctl.snapshot import FEW_NODES, Address, ClusterSnapshot, pinned
 from ctl.text import one_line, without_urls
 
@@ -145,6 +145,7 @@ class ClusterTarget:
     def remedied(self, findings: Sequence[Finding], snapshot: ClusterSnapshot) -> list[Finding]:
         """The findings, with the commands that suit nodes which ctl has started."""
         if self.deployed is not None:
+            findings = findings if self.deployed.has_own_certificate else suggest_renewal(findings)
             return suggest_replacement(findings, snapshot, self.deployed.machines)
         return suggest_start(findings, snapshot, self.startable)
 

@@ -67,6 +67,8 @@ def command(
         )
         return
     print_status(stdout(), snapshot, begun, show_all=show_all)
+    if deployed := where.deployed:
+        say(f"for applications: rediss://{deployed.endpoint} · its secrets are in {deployed.directory}")
     print_findings(stdout(), [*found, *begun])
     print_autopilot(stdout(), autopilot)
 

@@ -119,7 +119,7 @@ def renew_certificates(
     if pair is not None:
         hosts = [*(each.ip for each in cluster.machines), cluster.setup.host]
         certificates.require_usable(*pair, str(cluster.authority), hosts)
-    elif certificates.own_identity(cluster):
+    elif cluster.has_own_certificate:
         raise UsageError(f"{cluster.name} has your own certificate", "Give --new-cert and --new-key.")
     title = f"the certificates of {count(len(cluster.addresses), 'node')}"
     if not dry_run:

@@ -60,9 +60,7 @@ def _host(text: str) -> str:
 @click.option(
     "--address", type=IPv4Address, metavar="IP", help="A free address that moves to a working machine."
 )
-@click.option(
-    "--balancer", type=_host, metavar="HOST", help="Your load balancer, instead; implies --metrics."
-)
+@click.option("--balancer", type=_host, metavar="HOST", help="Your load balancer, in place of --address.")
 @click.option("--backups", is_flag=True, help=f"Back up every night, to {BACKUP_MACHINES} of the machines.")
 @click.option("--metrics", is_flag=True, help="Serve metrics, without a password, on ports from 9121.")
 @click.option("--one-shard", is_flag=True, help="Take any keys, like a single server: one node per machine.")
@@ -110,9 +108,7 @@ def command(
     if address and balancer:
         raise UsageError("--address and --balancer are mutually exclusive", "Give only one of them.")
     directives = _directives(ctx.meta.get(DIRECTIVES, []))
-    setup = Setup(
-        one_shard, str(address or ""), metrics or bool(balancer), backups, directives, balancer or ""
-    )
+    setup = Setup(one_shard, str(address or ""), metrics, backups, directives, balancer or "")
     is_new = name not in record.names()
     cluster = DeployedCluster(name, secrets.token_urlsafe(24), setup, ()) if is_new else record.load(name)
     found = run(lambda: check_machines(cluster, machines))
@@ -158,7 +154,7 @@ def _repeated(cluster: DeployedCluster, ips: list[str], setup: Setup, cert: str 
         "--address": setup.address not in ("", before.address),
         "--balancer": setup.balancer not in ("", before.balancer),
         "--metrics": setup.metrics > before.metrics,
-        "--cert": cert and not certificates.own_identity(cluster),
+        "--cert": cert and not cluster.has_own_certificate,
         "directives": cluster.is_formed and setup.directives not in ((), before.directives),
     }
     if changed := [name for name, differs in is_changed.items() if differs]:

@@ -17,7 +17,7 @@ from ctl.errors import UsageError
 from ctl.machines.execute.record import DeployedCluster
 from ctl.machines.plan import Machine
 
-AUTHORITY_KEY, OWN_IDENTITY = "ca.key", "node.pem"
+AUTHORITY_KEY = "ca.key"
 AUTHORITY_DAYS, NODE_DAYS = 7300, 730
 _PEM = serialization.Encoding.PEM
 
@@ -45,17 +45,13 @@ def require_usable(certificate: str, key: str, authority: str, hosts: Iterable[s
 
 
 def use_own(cluster: DeployedCluster, certificate: str, key: str) -> None:
-    cluster.write(OWN_IDENTITY, Path(key).read_bytes() + b"\n" + Path(certificate).read_bytes())
-
-
-def own_identity(cluster: DeployedCluster) -> Path | None:
-    return path if (path := cluster.directory / OWN_IDENTITY).exists() else None
+    cluster.write(cluster.own_identity.name, Path(key).read_bytes() + b"\n" + Path(certificate).read_bytes())
 
 
 def identity_for(cluster: DeployedCluster, machine: Machine) -> bytes:
     """A key and its certificate: the operator's own, or else new ones."""
-    if own := own_identity(cluster):
-        return own.read_bytes()
+    if cluster.has_own_certificate:
+        return cluster.own_identity.read_bytes()
     authority = x509.load_pem_x509_certificate(cluster.authority.read_bytes())
     signer = serialization.load_pem_private_key((cluster.directory / AUTHORITY_KEY).read_bytes(), None)
     assert isinstance(signer, ec.EllipticCurvePrivateKey)

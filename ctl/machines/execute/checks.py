@@ -8,9 +8,9 @@ from functools import partial
 from ipaddress import ip_address
 
 from ctl.core.execute.connect.fleet import concurrently
-from ctl.errors import CtlError
+from ctl.errors import CtlError, UsageError
 from ctl.machines.execute import ssh
-from ctl.machines.execute.certificates import own_identity, require_usable
+from ctl.machines.execute.certificates import require_usable
 from ctl.machines.execute.install import OWNER, interface_script, owner_of
 from ctl.machines.execute.record import DeployedCluster
 from ctl.machines.execute.release import LINK, PYTHON
@@ -52,8 +52,13 @@ async def check_machines(cluster: DeployedCluster, names: Sequence[str]) -> list
     ips = [each.ip for each in machines]
     if twice := next((ip for ip in ips if ips.count(ip) > 1), None):
         raise CtlError(f"the machine {twice} is named twice", "Copies must be on different machines.")
-    if cluster.machines and (own := own_identity(cluster)):
-        require_usable(str(own), str(own), str(cluster.authority), ips)
+    if cluster.machines and cluster.has_own_certificate:
+        own, new = str(cluster.own_identity), [ip for ip in ips if cluster.find(ip) is None]
+        try:
+            require_usable(own, own, str(cluster.authority), new)
+        except UsageError as error:
+            hint = "First install one that names it, with `ctl cluster rotate-certificates --new-cert FILE`."
+            raise UsageError(error.text, hint) from None
     return machines
 
 

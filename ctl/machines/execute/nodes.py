@@ -20,6 +20,8 @@ ANSWER_TIMEOUT_S = 15.0
 
 async def start_node(cluster: DeployedCluster, node: Address, fleet: Fleet) -> DeployedCluster:
     """It is recorded first, so that `destroy` finds it after any failure."""
+    if node not in cluster.addresses:  # one that left while its machine was down may still be there
+        await install.remove_nodes(cluster, cluster.machine(node.host), [node.port])
     cluster = cluster.with_node(node, exists=True)
     await install.start_nodes(cluster, cluster.machine(node.host), [node.port])
     await require_answers(fleet, [node])
@@ -91,15 +93,11 @@ def upgrade_command(cluster: DeployedCluster) -> str:
     """A shell command that gives the machine of $NODE this installation, and restarts that node."""
     version = release.pack(cluster)
     archive = shlex.quote(str(release.archive_of(cluster, version)))
-    cases = [
-        f"{shlex.quote(str(node))}) {shlex.join(ssh.command(machine.name, script))} < {archive};;"
-        for machine in cluster.machines
-        for node in machine.addresses
-        for restart in [
-            f"{release.install_script(version)}; systemctl restart {install.units_of([node.port])}"
-        ]
-        for script in [install.as_owner(cluster, restart)]
-    ]
+    cases = []
+    for node in cluster.addresses:
+        restart = f"{release.install_script(version)}; systemctl restart {install.units_of([node.port])}"
+        command = ssh.command(cluster.machine(node.host).name, install.as_owner(cluster, restart))
+        cases.append(f"{shlex.quote(str(node))}) {shlex.join(command)} < {archive};;")
     unknown = '*) echo "ctl has not deployed $NODE"; exit 1;;'
     cluster.write(
         name := f"{version}.sh", "\n".join(['case "$NODE" in', *cases, unknown, "esac", ""]).encode()

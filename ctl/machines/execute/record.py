@@ -17,6 +17,7 @@ from ctl.text import listed
 from node.base.files import PRIVATE, replace_file
 
 RECORD, FORMAT = "deployment.json", 1
+OWN_IDENTITY = "node.pem"
 
 
 def home() -> Path:
@@ -44,6 +45,15 @@ class DeployedCluster:
         return self.directory / "ca.crt"
 
     @property
+    def own_identity(self) -> Path:
+        """The operator's own key and certificate, if ctl has no authority to make them."""
+        return self.directory / OWN_IDENTITY
+
+    @property
+    def has_own_certificate(self) -> bool:
+        return self.own_identity.exists()
+
+    @property
     def credentials(self) -> Credentials:
         return Credentials(None, self.password, TlsOptions(str(self.authority)))
 
@@ -54,7 +64,7 @@ class DeployedCluster:
     @property
     def endpoint(self) -> Address:
         """Where applications connect."""
-        return Address(self.setup.host or self.machines[0].ip, PROXY_PORT)
+        return Address(self.setup.host or self.addresses[0].host, PROXY_PORT)
 
     def find(self, name: str) -> Machine | None:
         return next((each for each in self.machines if name in (each.name, each.ip)), None)

@@ -38,6 +38,13 @@ CLUSTER_PROXY_PORT = integer(
 CLUSTER_PROXY_TLS_PORT = integer(
     "cluster-proxy-tls-port", 0, "Like cluster-proxy-port, with TLS.", high=65535, mutable=False
 )
+CLUSTER_PROXY_READY_PORT = integer(
+    "cluster-proxy-ready-port",
+    0,
+    "HTTP port on which /ready tells a load balancer whether the proxy port serves; 0 disables it.",
+    high=65535,
+    mutable=False,
+)
 CLUSTER_PROXY_REUSE_PORT = yes_no(
     "cluster-proxy-reuse-port",
     False,

@@ -63,11 +63,7 @@ LATENCY_TRACKING_INFO_PERCENTILES = special(
     "Percentiles that INFO latencystats reports.",
 )
 METRICS_PORT = integer(
-    "metrics-port",
-    0,
-    "HTTP port for /metrics (Prometheus) and /ready (load balancers); 0 disables it.",
-    high=65535,
-    mutable=False,
+    "metrics-port", 0, "HTTP port for Prometheus metrics; 0 disables it.", high=65535, mutable=False
 )
 METRICS_BIND = special(
     "metrics-bind", Addresses(), ("127.0.0.1",), "Addresses that metrics are served on.", mutable=False

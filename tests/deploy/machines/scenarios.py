@@ -8,6 +8,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
+from http.client import HTTPConnection
 from itertools import chain
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -170,7 +171,8 @@ def test_failures_and_one_shard(machines: Machines) -> None:
     authority.cert_pem.write_to_path(machines.home / "ca.crt")
     own = authority.issue_cert(*map(address, (1, 2, 3, 4)))
     own.private_key_and_cert_chain_pem.write_to_path(machines.home / "own.pem")
-    deploy = "cluster deploy m1 m2 m3 --one-shard --cert own.pem --key own.pem --cacert ca.crt"
+    files = "--cert own.pem --key own.pem --cacert ca.crt"
+    deploy = f"cluster deploy m1 m2 m3 --one-shard --balancer {address(3)} {files}"
     failure = machines.ctl(f"{deploy} --yes -- --maxmemroy 1gb", status=1)
     assert "cannot start the nodes on m1: >>> 'maxmemroy 1gb'" in failure
     assert not machines.run(1, "ss -Hltn sport != :22")
@@ -180,6 +182,10 @@ def test_failures_and_one_shard(machines: Machines) -> None:
     assert not machines.run(2, "ls -d /etc/shoal 2> /dev/null; true")
     machines.ctl(f"cluster add-shard {MAIN}")
     assert [*map(len, shards_of(machines))] == [3, 3]
+    machines.ctl(f"cluster remove-node {address(4)}:7000 {MAIN}")
+    with closing(HTTPConnection(address(4), 7380)) as health:
+        health.request("GET", "/ready")
+        assert health.getresponse().status == 200
     writer.verify()
     assert not writer.errors
 

@@ -13,8 +13,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from node.app.node import Node
 from node.config.file import CommandLine, load
 from node.net.listen import tcp_listeners
-from node.observe import metrics_http
-from node.observe.metrics_http import serve_metrics
+from node.observe import http_ports
+from node.observe.http_ports import metrics_page, serve_port
 
 GRAFANA = Path(__file__).parents[3] / "deploy" / "grafana"
 DASHBOARD = GRAFANA / "shoal.json"
@@ -105,7 +105,9 @@ async def ask(node, nursery):
     """Sends bytes to the endpoint; everything it answers."""
     (listener,) = tcp_listeners(("127.0.0.1",), 0, 10)
     port = listener.getsockname()[1]
-    nursery.start_soon(serve_metrics, [listener], node.metrics, lambda: False, node.errors.report)
+    nursery.start_soon(
+        serve_port, [listener], "/metrics", lambda: metrics_page(node.metrics), node.errors.report
+    )
 
     async def send(data: bytes) -> bytes:
         with trio.fail_after(10):
@@ -130,7 +132,7 @@ async def test_the_endpoint_answers_with_the_metrics(ask):
     ("request_text", "status"),
     [
         (b"GET / HTTP/1.1\r\n\r\n", b"404"),
-        (b"GET /ready HTTP/1.1\r\n\r\n", b"503"),
+        (b"GET /ready HTTP/1.1\r\n\r\n", b"404"),
         (b"POST /metrics HTTP/1.1\r\n\r\n", b"405"),
         (b"PING\r\n\r\n", b"400"),
         (b"GET /metrics HTTP/1.1\r\nX: " + b"x" * 9000, b"431"),
@@ -142,15 +144,17 @@ async def test_other_requests_are_refused(ask, request_text, status):
 
 async def test_a_client_that_says_nothing_is_cut_off_and_others_are_served(ask, monkeypatch):
     with monkeypatch.context() as soon:
-        soon.setattr(metrics_http, "TIMEOUT_S", 0.05)
+        soon.setattr(http_ports, "TIMEOUT_S", 0.05)
         assert await ask(b"GET /met") == b""
     assert (await ask(b"GET /metrics HTTP/1.1\r\n\r\n")).startswith(b"HTTP/1.1 200")
 
 
 async def test_the_number_of_connections_is_bounded(ask, monkeypatch, node, nursery):
-    monkeypatch.setattr(metrics_http, "CLIENTS_MAX", 1)
+    monkeypatch.setattr(http_ports, "CLIENTS_MAX", 1)
     (listener,) = tcp_listeners(("127.0.0.1",), 0, 10)
-    nursery.start_soon(serve_metrics, [listener], node.metrics, lambda: False, node.errors.report)
+    nursery.start_soon(
+        serve_port, [listener], "/metrics", lambda: metrics_page(node.metrics), node.errors.report
+    )
     address = listener.getsockname()
     with trio.fail_after(10):
         async with (

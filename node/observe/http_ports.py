@@ -1,8 +1,6 @@
-"""The metrics endpoint: GET /metrics over HTTP/1.1, one request per connection.
+"""The ports for Prometheus and for a load balancer's health check: HTTP/1.1, one request per connection.
 
-GET /ready is the health check for load balancers: 200 if the proxy port can serve clients, else 503.
-
-It runs beside the event loop, as an ordinary trio task. There is no authentication, so metrics-bind defaults
+They run beside the event loop, as ordinary trio tasks. There is no authentication, so metrics-bind defaults
 to localhost. A client gets `TIMEOUT_S` seconds, a request of `REQUEST_BYTES`, and one of `CLIENTS_MAX`
 connections; anything beyond that is refused.
 """
@@ -10,7 +8,7 @@ connections; anything beyond that is refused.
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
 import trio
@@ -25,15 +23,13 @@ _TEXT = "text/plain; version=0.0.4; charset=utf-8"
 _PLAIN = "text/plain; charset=utf-8"
 
 
-async def serve_metrics(
+async def serve_port(
     sockets: list[socket.socket],
-    pieces: Callable[[], Iterator[str]],
-    is_ready: Callable[[], bool],
+    path: str,
+    page: Callable[[], Awaitable[Reply]],
     report: Callable[[Exception], None],
 ) -> None:
-    """Serves the page built by `pieces` on these listening sockets; runs until cancelled. `report` gets
-    internal errors.
-    """
+    """Serves one page on these listening sockets; runs until cancelled. `report` gets internal errors."""
     limiter = trio.CapacityLimiter(CLIENTS_MAX)
 
     async def serve(stream: trio.SocketStream) -> None:
@@ -44,7 +40,7 @@ async def serve_metrics(
             return
         try:
             with trio.move_on_after(TIMEOUT_S):
-                await serve_one_request(stream, partial(_reply, pieces, is_ready), head_max=REQUEST_BYTES)
+                await serve_one_request(stream, partial(_reply, path, page), head_max=REQUEST_BYTES)
                 await stream.send_eof()
         except trio.BrokenResourceError:
             pass  # the client is gone, and wants no answer
@@ -61,15 +57,17 @@ async def serve_metrics(
     await serve_listeners(serve, listeners)
 
 
-async def _reply(
-    pieces: Callable[[], Iterator[str]], is_ready: Callable[[], bool], request: Request
-) -> Reply:
+async def _reply(path: str, page: Callable[[], Awaitable[Reply]], request: Request) -> Reply:
     if request.method not in ("GET", "HEAD"):
         return Reply(405, _PLAIN, b"only GET\n")
-    if request.path == "/ready":
-        return Reply(200, _PLAIN, b"ready\n") if is_ready() else Reply(503, _PLAIN, b"not ready\n")
-    if request.path != "/metrics":
-        return Reply(404, _PLAIN, b"metrics are at /metrics\n")
+    return await page() if request.path == path else Reply(404, _PLAIN, f"see {path}\n".encode())
+
+
+async def ready_page(is_ready: Callable[[], bool]) -> Reply:
+    return Reply(200, _PLAIN, b"ready\n") if is_ready() else Reply(503, _PLAIN, b"not ready\n")
+
+
+async def metrics_page(pieces: Callable[[], Iterator[str]]) -> Reply:
     page = []
     for piece in pieces():
         page.append(piece)
