@@ -21,7 +21,7 @@ def status(port: int) -> int:
 def test_a_node_is_not_ready_while_it_is_cut_off(free_port: Callable[[], int]) -> None:
     ports = [free_port() for _ in range(3)]
     own = [{"cluster-proxy-ready-port": port, "cluster-proxy-port": free_port()} for port in ports]
-    with Cluster(shards=1, replicas=2, node_config=own) as cluster:
+    with Cluster(shards=1, replicas=2, voters=True, node_config=own) as cluster:
         wait_until(lambda: list(map(status, ports)) == [200, 200, 200])
         cluster.partition(cluster.nodes[0])
         wait_until(lambda: list(map(status, ports)) == [503, 200, 200])
