@@ -21,7 +21,8 @@ storageClass: ""
 
 # A new cluster acknowledges writes at once, although a failure may lose them.
 cache: false
-# Always wait for a replica: refuse writes while too few are up.
+# Always wait for a replica: refuse writes while too few are up. This sets min-replicas-to-acknowledge, so first
+# lower that with `ctl cluster set-config`: to half of a lower `replicas`, rounded up, or to 0 to turn this off.
 durable: false
 
 # Set one: the password, or the name of a Secret with the key `password`.

@@ -45,7 +45,7 @@ def started(root: Path, kind: str, text: str, home: Path) -> tuple[str, Config]:
 def test_the_manuals_tls_settings_leave_no_plain_port(
     root: Path, tmp_path: Path, kind: str, line: str
 ) -> None:
-    [text] = re.findall(r"^port 0\n[^`]*", (root / "docs/operations.md").read_text(), re.MULTILINE)
+    [text] = re.findall(r"^port 0\n[^`]*", (root / "docs/by-hand.md").read_text(), re.MULTILINE)
     _, config = started(root, kind, text.replace("port 0", line), tmp_path)
     assert (config[directives.PORT], config[directives.TLS_PORT]) == (0, 6379)
 

@@ -1,4 +1,4 @@
-"""docs/operations.md and docs/resizing.md: a cluster of several machines is made, and changed, as they say;
+"""A cluster of several machines is made and changed as docs/by-hand.md, operations.md and resizing.md say;
 and one on this machine while an application works.
 """
 
@@ -14,7 +14,7 @@ from redis.retry import Retry
 
 from applications import Application
 
-PAGE = Path(__file__).parents[2] / "docs/operations.md"
+PAGE = Path(__file__).parents[2] / "docs/by-hand.md"
 MACHINES = """
 exec < <(yes)  # to whatever ctl asks
 ip link set lo up
@@ -64,7 +64,7 @@ def test_every_line_for_several_machines_works_as_typed(
 ) -> None:
     """Each machine is an address of a network of the test's own."""
     (tmp_path / "node.conf").write_text(directives("cluster-enabled"))
-    script = typed(PAGE) + typed("docs/resizing.md")
+    script = typed(PAGE) + typed("docs/operations.md") + typed("docs/resizing.md")
     reported = run_typed(f"{MACHINES}{script}\n{STATUS}", tmp_path, private_network)
     assert "10.0.0.3:7001 is primary in place of 10.0.0.1:7000" in reported
     status = reported.rpartition("\ncluster ")[2]

@@ -145,8 +145,8 @@ def test_undoing_a_deletion(terminal: Terminal, directory: Path) -> None:
     [
         ("A cache", "3 primaries, 3 replicas", {"maxmemory-policy": "allkeys-lru", "appendonly": "no"}),
         (
-            "Data that must not be lost",
-            "1 primary, 2 replicas",
+            "The default",
+            "3 primaries, 3 replicas",
             {"maxmemory-policy": "noeviction", "appendfsync": "always", "cache": "no"},
         ),
     ],

@@ -16,7 +16,7 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("ctl", "deploy", "docs", "examples", "gossip", "node", "shoal", "tests", "tools")
-WORDS_MAX = 36_000  # so that people finish the manual
+WORDS_MAX = 33_000  # so that people finish the manual
 _GROUP = re.compile(r"^### (.+)$", re.MULTILINE)
 _PAGE_LINK = re.compile(r"\[([^]]+)\]\(([^):#]+\.md)\)")
 _LINK_TARGET = re.compile(r"\]\(([^):#\s]+)")
