@@ -33,7 +33,7 @@ from ctl.simulate.plan.scenario import VERBS, SimulationOptions, plan_scenario
 from ctl.simulate.plan.shape import ZONES, ClusterShape, imagine
 from node.base.modes import CACHE_VARIABLE
 
-OF_A_SHAPE = ("replicas", "hosts", "zones", "cache", "durable", "write_alone", "voters", "witness")
+OF_A_SHAPE = ("replicas", "hosts", "zones", "cache", "witness")
 OF_A_CLUSTER = {
     "addr": "--addr",
     "directory": "--dir",
@@ -70,9 +70,6 @@ def fault_options(function: Decorated) -> Decorated:
 @click.option("--hosts", type=click.IntRange(1), help="Hosts that they run on.  [default: one each]")
 @click.option("--zones", default=1, type=click.IntRange(1, len(ZONES)), help="Zones, named a, b, c …")
 @click.option("--cache", is_flag=True, envvar=CACHE_VARIABLE, help="As in `ctl cluster create`.")
-@click.option("--durable", is_flag=True, help="As in `ctl cluster create`.")
-@click.option("--write-alone", is_flag=True, help="As in `ctl cluster create`.")
-@click.option("--voters/--no-voters", default=None, help="As in `ctl cluster create`.")
 @click.option("--witness", is_flag=True, help="Add a witness, on a host and in a zone of its own.")
 @click.option(
     "--node-timeout",
@@ -138,9 +135,7 @@ def _cluster(options: dict[str, Any], question: SimulationOptions) -> Inspection
         shape = {name: options[name] for name in OF_A_SHAPE} | {"hosts": options["hosts"] or nodes}
         return imagine(ClusterShape(nodes, **shape), question.directives)
     if typed := [name for name in OF_A_SHAPE if is_typed(name)]:
-        raise UsageError(
-            f"--{typed[0].replace('_', '-')} needs --nodes", "A running cluster is simulated as it is."
-        )
+        raise UsageError(f"--{typed[0]} needs --nodes", "A running cluster is simulated as it is.")
     try:
         where = target(options["addr"], options["directory"], options["user"], options["password"])
     except UsageError as error:

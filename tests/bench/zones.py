@@ -60,7 +60,14 @@ def ask_any(links: list[Link], *args: str) -> int | None:
 
 
 def lose_zone(directory: str, layout: str, zone: str) -> str:
-    made = ctl(directory, "create", "--durable", "--json", *layout.split())
+    made = ctl(
+        directory,
+        "create",
+        "--node-option=cache=no",
+        "--node-option=min-replicas-to-acknowledge=1",
+        "--json",
+        *layout.split(),
+    )
     nodes = json.loads(made)["nodes"]
     ports = [int(node["address"].rpartition(":")[2]) for node in nodes]
     writers = [Writer(key_of(*node["slots"][0]), ports) for node in nodes if node["slots"]]

@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 
-from ctl.roles.plan.durable import durable_directives
 from manifests import (
     CHART,
     ROOT,
@@ -110,7 +109,8 @@ def test_volumes_hold_compressed_strings_at_their_full_size(value: str, factor: 
 
 def test_the_durable_mode_is_that_of_ctl_and_directives_can_be_added() -> None:
     found = directives(rendered("durable=true,replicas=3,config.activedefrag=false,config.hz=20"))
-    assert found.items() >= {**durable_directives(3), "activedefrag": "no", "hz": "20"}.items()
+    durable = {"min-replicas-to-acknowledge": "2", "appendonly": "yes", "appendfsync": "always"}
+    assert found.items() >= {**durable, "activedefrag": "no", "hz": "20"}.items()
 
 
 @pytest.mark.parametrize(

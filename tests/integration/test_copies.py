@@ -19,6 +19,7 @@ from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode, RedisCluster
 from redis.retry import Retry
 
+from modes import WITH_A_REPLICA
 from waiting import PACE_S, freeze, wait_until
 
 DIRECTIVES = (
@@ -118,7 +119,7 @@ def original(
     directory = tmp_path / "original"
     position = ["--dir", str(directory)]
     options = [f"--base-port={free_port()}", *(f"--node-option={each}" for each in DIRECTIVES)]
-    mode = ["--durable"] if request.param == "durable" else []
+    mode = WITH_A_REPLICA if request.param == "durable" else ()
     made = json.loads(ctl("create", "--json", "--timeout", "120", *options, *mode, *position))
     yield Original(directory, [int(each["address"].rsplit(":", 1)[1]) for each in made["nodes"]])
     ctl("destroy", "--yes", "--timeout", "0.5", *position)

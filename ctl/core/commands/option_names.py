@@ -24,6 +24,24 @@ OTHER_OPTIONS = {
     "--endpoints": "--addr HOST:PORT,…",
 }
 """What redis-cli and others call our options."""
+REMOVED_OPTIONS = {
+    "--durable": "Clusters are durable by default. To make every write wait for a replica, add "
+    "`--node-option min-replicas-to-acknowledge=1`.",
+    "--write-alone": "The survivor of two nodes writes alone by default. For larger shards, add "
+    "`--node-option min-replicas-policy=shrink`.",
+    "--voters": "A durable cluster names its voters. For a cache, run `ctl cluster voters --auto` later.",
+    "--no-voters": "Give --cache, and run `ctl cluster voters --primaries` later.",
+}
+"""What replaces the options that --cache and the durable default have made needless."""
+
+
+def option_hint(name: str, command: click.Command) -> str:
+    """Advice about an option that `command` lacks; empty if there is none."""
+    if name in REMOVED_OPTIONS and any(parameter.name == "cache" for parameter in command.params):
+        return REMOVED_OPTIONS[name]
+    if meant := meant_options(name, command):
+        return f"Did you mean {' or '.join(meant)}?"
+    return ""
 
 
 def meant_options(name: str, command: click.Command) -> list[str]:

@@ -24,15 +24,13 @@ from ctl.membership.commands.create_options import (
     DIRECTIVES,
     CreateOptions,
     CreateVerb,
+    cache_option,
     is_given,
-    mode_options,
 )
 from ctl.membership.commands.create_running import make_of_running
 from ctl.membership.execute.create import (
     STALL_S,
 )
-from ctl.roles.plan.durable import durable_directives
-from ctl.roles.plan.voters import check_write_alone
 from ctl.slots.plan.one_shard import NODES, ONE_SHARD, PROXY_PORT
 from ctl.snapshot import Address
 from ctl.text import count
@@ -45,8 +43,6 @@ LOCAL_ONLY = (
     "host",
     "zones",
     "one_shard",
-    "durable",
-    "write_alone",
     "proxy_port",
     "node_option",
 )
@@ -71,11 +67,6 @@ def _witness(text: str | Address) -> str | Address:
     "--zones", type=zone_names, metavar="A,B,...|N", help="Availability zones, given to local nodes in turn."
 )
 @click.option(
-    "--voters/--no-voters",
-    default=None,
-    help="Let replicas vote in a failover.  [default: unless it is a cache with three shards or more]",
-)
-@click.option(
     "--witness",
     type=_witness,
     is_flag=False,
@@ -88,12 +79,7 @@ def _witness(text: str | Address) -> str | Address:
     is_flag=True,
     help=f"Take any keys, like a single server: {NODES} nodes and proxy port {PROXY_PORT} by default.",
 )
-@mode_options
-@click.option(
-    "--write-alone",
-    is_flag=True,
-    help="The last node of any shard goes on writing, with one copy.",
-)
+@cache_option
 @click.option(
     "--proxy-port",
     type=click.IntRange(1, 65535),
@@ -118,7 +104,6 @@ def command(
     addresses: tuple[Address, ...],
     shards: int | None,
     replicas: int,
-    voters: bool | None,
     witness: str | Address | None,
     user: str | None,
     password: str | None,
@@ -142,13 +127,13 @@ def command(
     """
     given = credentials(user, password)
     directives = ctx.meta.get(DIRECTIVES, [])
-    opts = CreateOptions(timeout, if_missing, yes, as_json, voters, witness is not None)
-    _check_witness(witness, addresses, voters=voters)
+    opts = CreateOptions(timeout, if_missing, yes, as_json, witness is not None)
+    _check_witness(witness, addresses)
     if shards is not None:
         local_options["nodes"], replicas = _shape(ctx, shards)
     if addresses:
         _reject_local_options(ctx, directives)
-        makes_cache = is_given(ctx, "cache") or voters is False  # the variable is for new nodes only
+        makes_cache = is_given(ctx, "cache")  # the variable is for new nodes only
         opts = replace(opts, makes_cache=makes_cache, expects_cache=makes_cache or local_options["cache"])
         addresses += (witness,) if isinstance(witness, Address) else ()
         make_of_running(addresses, replicas, given, opts)
@@ -157,14 +142,8 @@ def command(
         local_options["nodes"] = _nodes_of_one_shard(ctx)
         local_options["proxy_port"] = local_options["proxy_port"] or PROXY_PORT
         replicas = local_options["nodes"] - 1
-    spec, note = local_spec(
-        replicas=replicas, voters=voters, credentials=given, directives=directives, **local_options
-    )
-    spec = replace(spec, node_count=spec.node_count + opts.witness, voters=voters, witness=opts.witness)
-    if local_options["write_alone"]:
-        check_write_alone(
-            spec.node_count, durable=local_options["durable"] or not local_options["cache"], voters=voters
-        )
+    spec, note = local_spec(replicas=replicas, credentials=given, directives=directives, **local_options)
+    spec = replace(spec, node_count=spec.node_count + opts.witness, witness=opts.witness)
     make_local(spec, opts, note, named=needs_directory())
 
 
@@ -196,11 +175,7 @@ def _nodes_of_one_shard(ctx: click.Context) -> int:
     return int(given.pop()) if given else NODES
 
 
-def _check_witness(
-    witness: str | Address | None, addresses: Sequence[Address], *, voters: bool | None
-) -> None:
-    if witness is not None and voters is False:
-        raise UsageError("--witness and --no-voters are mutually exclusive", "A witness is a named voter.")
+def _check_witness(witness: str | Address | None, addresses: Sequence[Address]) -> None:
     if witness == LOCAL and addresses:
         raise UsageError("--witness needs an address, like the other nodes", "Give --witness HOST:PORT.")
     if isinstance(witness, Address) and not addresses:
@@ -212,13 +187,8 @@ def _reject_local_options(ctx: click.Context, directives: list[str]) -> None:
     if given or directives:
         option = f"--{given[0].replace('_', '-')}" if given else "directives after --"
         option = "--dir" if option == "--directory" else option
-        settings = " ".join(map(" ".join, durable_directives(ctx.params["replicas"]).items()))
-        replicas = len(ctx.params["addresses"]) - 1
-        hints = {
-            "--durable": f"Leave it out, then run `ctl cluster set-config {settings}`.",
-            "--one-shard": f"Give --replicas {replicas}, then run `ctl cluster set-config {ONE_SHARD} yes`.",
-        }
-        raise UsageError(
-            f"{option} is for nodes that create starts",
-            hints.get(option, "Nodes that are given by address are already running."),
-        )
+        hint = "Nodes that are given by address are already running."
+        if option == "--one-shard":
+            replicas = len(ctx.params["addresses"]) - 1
+            hint = f"Give --replicas {replicas}, then run `ctl cluster set-config {ONE_SHARD} yes`."
+        raise UsageError(f"{option} is for nodes that create starts", hint)

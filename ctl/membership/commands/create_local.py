@@ -33,7 +33,6 @@ from ctl.membership.execute.create import (
     create_local,
     existing_local,
 )
-from ctl.roles.plan.durable import POLICY
 from ctl.roles.plan.modes import (
     DURABLE_NOTE,
 )
@@ -85,9 +84,6 @@ def local_spec(
     zones: tuple[str, ...] | None,
     one_shard: bool,
     cache: bool,
-    durable: bool,
-    voters: bool | None,
-    write_alone: bool,
     proxy_port: int | None,
     node_option: tuple[str, ...],
     directives: list[str],
@@ -100,10 +96,7 @@ def local_spec(
         parsed = with_defaults({"masterauth": password}, parsed)
     if zones and ZONE in dict(parsed):
         raise UsageError(f"--zones and the directive {ZONE} are mutually exclusive", "Give only one of them.")
-    if write_alone:
-        parsed = with_defaults({POLICY: "shrink"}, parsed)
-    cause = "--no-voters is given" if voters is False else ""
-    parsed, note = with_mode(parsed, replicas, server, cache=cache, durable=durable, cause=cause)
+    parsed, note = with_mode(parsed, server, cache=cache)
     if proxy_port is not None:
         require_shoal("--one-shard" if one_shard else "--proxy-port", server)
         tls = credentials.tls is not None

@@ -15,7 +15,6 @@ from ctl.core.commands.common import (
 )
 from ctl.errors import UsageError
 from ctl.local.execute.node_conf import OWN_DIRECTIVES, Directive, unquoted
-from ctl.roles.plan.durable import durable_directives
 from ctl.roles.plan.modes import (
     cache_note,
     mode_directives,
@@ -57,23 +56,14 @@ class CreateOptions:
     if_missing: bool
     yes: bool
     as_json: bool
-    voters: bool | None
     witness: bool
     makes_cache: bool = False  # of nodes that are running
     expects_cache: bool = False
 
 
-def mode_options(function: Decorated) -> Decorated:
-    cache = click.option(
-        "--cache",
-        is_flag=True,
-        envvar=CACHE_VARIABLE,
-        help=f"Acknowledge writes at once, although a failure may lose them.  [env var: {CACHE_VARIABLE}]",
-    )
-    durable = click.option(
-        "--durable", is_flag=True, help="Always wait for a replica: refuse writes while too few are up."
-    )
-    return cache(durable(function))
+def cache_option(function: Decorated) -> Decorated:
+    text = f"Acknowledge writes at once, although a failure may lose them.  [env var: {CACHE_VARIABLE}]"
+    return click.option("--cache", is_flag=True, envvar=CACHE_VARIABLE, help=text)(function)
 
 
 def is_given(ctx: click.Context, name: str) -> bool:
@@ -95,35 +85,16 @@ def check_host(host: str, directives: Sequence[Directive]) -> None:
         )
 
 
-def with_mode(
-    given: Sequence[Directive],
-    replicas: int,
-    server: str | None,
-    *,
-    cache: bool,
-    durable: bool,
-    cause: str = "",
-) -> tuple[list[Directive], str]:
-    """Returns `given` plus the directives of the mode, and a note if a cache is only implied, as by `cause`.
-
-    Raises UsageError.
-    """
-    values = {name: unquoted(value).lower() for name, value in given}
-    if durable:
-        if is_given(click.get_current_context(), "cache"):
-            raise UsageError("--cache and --durable are mutually exclusive", "Give only one of them.")
-        if not replicas:
-            raise UsageError(
-                "--durable needs replicas, which confirm writes", "Leave it out: one copy is durable too."
-            )
-        require_shoal("--durable", server)
-        return with_defaults(durable_directives(replicas), given), ""
+def with_mode(given: Sequence[Directive], server: str | None, *, cache: bool) -> tuple[list[Directive], str]:
+    """Returns `given` plus the directives of the mode, and a note if a cache is only implied."""
     if server not in (None, "shoal"):
         return list(given), "" if cache else cache_note(f"{server} has no durable mode")
-    if name := weakening_directive(values):
-        cause = f"{name} is given"
-    defaults = mode_directives(values, is_cache=cache or bool(cause))
-    return with_defaults(defaults, given), cache_note(cause) if cause and not cache else ""
+    values = {name: unquoted(value).lower() for name, value in given}
+    weakening = weakening_directive(values)
+    defaults = mode_directives(values, is_cache=cache or bool(weakening))
+    return with_defaults(defaults, given), cache_note(
+        f"{weakening} is given"
+    ) if weakening and not cache else ""
 
 
 def require_shoal(option: str, server: str | None) -> None:

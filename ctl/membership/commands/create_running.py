@@ -78,12 +78,8 @@ async def _plan(
     async with Fleet(credentials) as fleet:
         nodes = await ask_empty(fleet, await resolve(addresses))
         with_data = len(nodes) - opts.witness
-        layout = with_voters(
-            plan_layout(nodes[:with_data], replicas),
-            nodes[with_data:],
-            opts.voters,
-            is_cache=opts.makes_cache,
-        )
+        layout = plan_layout(nodes[:with_data], replicas)
+        layout = with_voters(layout, nodes[with_data:], is_cache=opts.makes_cache)
         combined = ClusterSnapshot(tuple(nodes))
         servers = {member.server for member in combined.members}
         check_compatible(servers, "Name nodes that run the same server, or Shoal.")
@@ -102,9 +98,8 @@ async def _plan(
             drift += (f"{cause}, and can lose acknowledged writes. Afterwards, run `{TO_DURABLE}`.",)
         elif combined.mode != "cache" and not support_records(nodes):
             drift.append(cache_note("Not all nodes run Shoal"))
-        elif combined.mode != "cache" and not caches:
-            drift += (cache_note("--no-voters is given"),) if opts.voters is False else ()
-            drift += () if opts.makes_cache else (DURABLE_NOTE,)
+        elif combined.mode != "cache" and not caches and not opts.makes_cache:
+            drift.append(DURABLE_NOTE)
         return replace(layout, notes=(*layout.notes, *drift))
 
 

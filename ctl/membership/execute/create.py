@@ -62,7 +62,7 @@ EXISTS = "The cluster already exists and is healthy."
 class LocalSpec:
     """The options of `ctl cluster create` when no addresses are given.
 
-    With `witness`, the last of the `node_count` nodes is one. For `voters` see `with_voters`.
+    With `witness`, the last of the `node_count` nodes is one.
     """
 
     directory: Path
@@ -74,7 +74,6 @@ class LocalSpec:
     directives: tuple[Directive, ...]
     credentials: Credentials
     zones: tuple[str, ...] = ()
-    voters: bool | None = None
     witness: bool = False
 
 
@@ -88,7 +87,7 @@ async def create_local(
     """
     spec = replace(spec, host=await ip_of(spec.host))
     primary_count(spec.node_count - spec.witness, spec.replicas)
-    if (spec.voters or spec.witness) and spec.node_count < VOTERS_MIN:
+    if spec.witness and spec.node_count < VOTERS_MIN:
         raise too_few_nodes()
     if spec.witness and spec.zones:
         spec = replace(spec, zones=(*islice(cycle(spec.zones), spec.node_count - 1), WITNESS_ZONE))
@@ -225,7 +224,7 @@ async def _start_and_join(
         await require_password(cluster, on_event)
         nodes = await ask_empty(fleet, cluster.addresses)
     witnesses = [nodes.pop()] if spec.witness else []
-    layout = with_voters(plan_layout(nodes, spec.replicas), witnesses, spec.voters)
+    layout = with_voters(plan_layout(nodes, spec.replicas), witnesses)
     for note in layout.notes:
         on_event(Note(note))
     left_s = None if timeout_s is None else started + timeout_s - trio.current_time()

@@ -23,11 +23,6 @@ GRACE_S = 30
 """How long a primary pauses writes for the restart of a replica."""
 
 
-def durable_directives(replicas: int) -> Mapping[str, str]:
-    """The directives to start nodes with, given the number of replicas per primary (at least one)."""
-    return {CONFIRMED: str((replicas + 1) // 2), "appendonly": "yes", "appendfsync": "always"}
-
-
 def inherited_directives(members: Collection[Mapping[str, str]], own: Mapping[str, str]) -> dict[str, str]:
     """What a joining node with the settings `own` must change, to be in the mode of these members."""
     durable = [each for each in members if each.get(CONFIRMED, "0") != "0" or each.get(CACHE) == "no"]

@@ -51,17 +51,6 @@ def needs_voters(shard_count: int, node_count: int, *, is_durable: bool) -> bool
     return node_count >= VOTERS_MIN and (shard_count < VOTERS_MIN or is_durable)
 
 
-def check_write_alone(node_count: int, *, durable: bool, voters: bool | None) -> None:
-    """Raises ArgumentError if a new cluster with these options cannot have --write-alone."""
-    if not durable:
-        raise ArgumentError("--write-alone is not for a cache", "There, a primary never waits for replicas.")
-    if voters is False or node_count < VOTERS_MIN:
-        raise ArgumentError(
-            "--write-alone needs named voters, which record the surviving node",
-            "Leave out --no-voters." if voters is False else "Add --witness, for a third vote.",
-        )
-
-
 def wanted_voters(
     snapshot: ClusterSnapshot, *, without: Collection[str] = (), witnesses: Collection[str] = ()
 ) -> tuple[str, ...]:

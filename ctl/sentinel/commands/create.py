@@ -18,8 +18,8 @@ from ctl.local.execute.node_conf import parse_options, with_password
 from ctl.membership.commands.create_options import (
     DIRECTIVES,
     CreateVerb,
+    cache_option,
     check_host,
-    mode_options,
     with_mode,
 )
 from ctl.roles.plan.modes import cache_note
@@ -59,7 +59,7 @@ from ctl.sentinel.render import show_created
 @directory_option
 @click.option("--server", help="Run another server: redis-server, valkey-server.")
 @click.option("--host", default="127.0.0.1", show_default=True, help="Address that all of them listen on.")
-@mode_options
+@cache_option
 @click.option(
     "--node-option", multiple=True, metavar="NAME=VALUE", help="Directive for every server; repeatable."
 )
@@ -87,7 +87,6 @@ def command(
     server: str | None,
     host: str,
     cache: bool,
-    durable: bool,
     node_option: tuple[str, ...],
     timeout: float,
     user: str | None,
@@ -106,7 +105,7 @@ def command(
     given = credentials(None, password)
     directives = with_password(parse_options(node_option, ctx.meta.get(DIRECTIVES, [])), given)
     check_host(host, directives)
-    directives, _ = with_mode(directives, replicas, server, cache=cache, durable=durable)
+    directives, _ = with_mode(directives, server, cache=cache)
     spec = SentinelSpec(
         directory=directory,
         host=host,

@@ -15,9 +15,8 @@ from ctl.core.plan.steps import ArgumentError
 from ctl.inspection import Inspection, NodeFacts
 from ctl.membership.plan.create import primary_count
 from ctl.membership.plan.placement import lay_out
-from ctl.roles.plan.durable import POLICY, durable_directives
 from ctl.roles.plan.modes import CACHE
-from ctl.roles.plan.voters import WITNESS_ZONE, check_write_alone, needs_voters, too_few_nodes, wanted_voters
+from ctl.roles.plan.voters import WITNESS_ZONE, needs_voters, too_few_nodes, wanted_voters
 from ctl.simulate.plan.directives import settings_of
 from ctl.slots.plan.allocate import even_ranges
 from ctl.snapshot import Address, ClusterSnapshot, NodeLine, NodeView
@@ -39,10 +38,7 @@ class ClusterShape:
     replicas: int
     hosts: int
     zones: int
-    durable: bool
-    voters: bool | None = None
     witness: bool = False
-    write_alone: bool = False
     cache: bool = False
 
 
@@ -57,14 +53,6 @@ def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
             " would leave some empty",
             "Each zone needs a host, and each host a node.",
         )
-    if shape.durable and not shape.replicas:
-        raise ArgumentError("--durable needs replicas, which confirm writes", "Give --replicas 1.")
-    if shape.witness and shape.voters is False:
-        raise ArgumentError("--witness and --no-voters are mutually exclusive", "A witness is a named voter.")
-    if shape.write_alone:
-        check_write_alone(
-            shape.nodes + shape.witness, durable=shape.durable or not shape.cache, voters=shape.voters
-        )
     primaries = primary_count(shape.nodes, shape.replicas)
     on = [index % shape.hosts for index in range(shape.nodes)]
     hosts = [f"10.0.{host // HOSTS_PER_SUBNET}.{host % HOSTS_PER_SUBNET + 1}" for host in on]
@@ -72,11 +60,7 @@ def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
     shards = lay_out([*map(Location, hosts, zones, strict=False)], primaries)
     shard_of = {index: number for number, shard in enumerate(shards) for index in shard}
     ranges = even_ranges(primaries)
-    config = {
-        **({} if shape.cache or shape.durable or shape.voters is False else {CACHE: "no"}),
-        **(durable_directives(shape.replicas) if shape.durable else {}),
-        **({POLICY: "shrink"} if shape.write_alone else {}),
-    }
+    config = {} if shape.cache else {CACHE: "no"}
     is_durable = settings_of({**config, **directives}).minimum_copies > 0
     views = tuple(
         _view(index, hosts[index], zones[index], shards[number][0], ranges[number], (number + 1, primaries))
@@ -85,8 +69,7 @@ def imagine(shape: ClusterShape, directives: Mapping[str, str]) -> Inspection:
     if shape.witness:
         zone = WITNESS_ZONE if shape.zones > 1 else ""
         views += (_view(shape.nodes, WITNESS_HOST, zone, shape.nodes, None, (0, primaries)),)
-    by_default = needs_voters(primaries, shape.nodes, is_durable=is_durable)
-    if shape.witness or (by_default if shape.voters is None else shape.voters):
+    if shape.witness or needs_voters(primaries, shape.nodes, is_durable=is_durable):
         views = _with_voters(views, [view.myself.node_id for view in views[shape.nodes :]])
     return Inspection(ClusterSnapshot(views), {view.myself.node_id: NodeFacts(config) for view in views})
 

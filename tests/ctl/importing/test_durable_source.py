@@ -10,6 +10,7 @@ import pytest
 from redis import RedisError
 
 from ctl.local.execute import cluster as local
+from modes import WITH_A_REPLICA
 from shoal.testing import Cluster
 from small_clusters import Create, send
 from waiting import wait_until
@@ -18,7 +19,7 @@ from waiting import wait_until
 def test_the_source_is_checked_again_after_the_question(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    port = create(3, 2, "--durable")
+    port = create(3, 2, *WITH_A_REPLICA)
 
     def restart_alone(*_: object, **__: object) -> None:
         cluster = ctl.cluster

@@ -9,7 +9,10 @@ from typing import Any
 
 import pytest
 
+from modes import WITH_A_REPLICA
+
 QUICK = ("--node-timeout", "2000")
+DURABLE = " ".join(WITH_A_REPLICA)
 
 
 @pytest.fixture
@@ -52,7 +55,9 @@ def test_a_silent_primary_is_replaced_after_the_time_out(simulate: Any, fault: s
 
 
 @pytest.mark.parametrize("fault", ["--power-off", "--cut-off"])
-@pytest.mark.parametrize("shape", ["--nodes 6", "--nodes 3 --replicas 2 --durable"])
+@pytest.mark.parametrize(
+    "shape", ["--nodes 6", f"--nodes 3 --replicas 2 {DURABLE}"], ids=["cache", "durable"]
+)
 def test_a_dark_primary_is_replaced_within_three_seconds(simulate: Any, shape: str, fault: str) -> None:
     hit, *others = simulate(f"{shape} {fault} 7000 --node-timeout 15000")["shards"]
     assert 1_500 < hit["unavailable_ms"] <= 3_000
@@ -94,7 +99,7 @@ def test_a_random_primary_is_not_one_that_is_named(simulate: Any, seed: int) -> 
         ("--kill 7000,7003 --node-option cluster-require-full-coverage=no", ["no-replica", None, None]),
         ("--hosts 2 --power-off host:10.0.0.1", ["no-majority"] * 3),
         ("--node-option cluster-replica-no-failover=yes", ["no-failover", "full-coverage", "full-coverage"]),
-        ("--durable", ["too-few-replicas", None, None]),
+        pytest.param(DURABLE, ["too-few-replicas", None, None], id="durable"),
     ],
 )
 def test_what_cannot_recover_is_named(simulate: Any, arguments: str, codes: list[str | None]) -> None:
@@ -104,7 +109,7 @@ def test_what_cannot_recover_is_named(simulate: Any, arguments: str, codes: list
 
 
 def test_the_last_node_in_sync_takes_over(simulate: Any) -> None:
-    document = simulate("--nodes 9 --replicas 2 --durable --kill 7000,7003", status=1)
+    document = simulate(f"--nodes 9 --replicas 2 {DURABLE} --kill 7000,7003", status=1)
     assert obstacles(document) == ["too-few-replicas", None, None]
     assert document["shards"][0]["primary"] == "10.0.0.7:7006"
 
@@ -130,9 +135,6 @@ def test_the_report_and_its_page(ctl: Any, tmp_path: Path) -> None:
     [
         ("", "--nodes N simulates one that does not exist"),
         ("--zones 3", "--zones needs --nodes"),
-        ("--write-alone", "--write-alone needs --nodes"),
-        ("--nodes 6 --write-alone", "--write-alone is not for a cache"),
-        ("--nodes 2 --durable --write-alone", "Add --witness"),
         ("--nodes 6 --addr 127.0.0.1:1", "--addr is for a running cluster"),
         ("--nodes 6 --hosts 2 --zones 3", "Each zone needs a host"),
         ("--nodes 6 --zones 3 --kill zone:x", "Its zones: a, b, c"),
@@ -192,11 +194,11 @@ def test_a_running_cluster_does_what_was_predicted(ctl: Any, free_run: Callable[
     [
         ("--nodes 3 --replicas 2", None),
         ("--nodes 3 --replicas 2 --cut-off 7000", None),
-        ("--nodes 3 --replicas 2 --no-voters", "no-majority"),
+        ("--nodes 2", "no-majority"),
         ("--nodes 3 --replicas 2 --kill 7001,7002", "no-majority"),
         ("--nodes 4 --zones 2 --witness --power-off zone:a", None),
         ("--nodes 4 --zones 2 --witness --power-off zone:b", None),
-        ("--nodes 8 --zones 3 --voters", None),
+        ("--nodes 8 --zones 3 --node-option cache=no", None),
     ],
 )
 def test_named_voters(simulate: Any, arguments: str, blocker: str | None) -> None:

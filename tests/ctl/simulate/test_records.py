@@ -13,18 +13,19 @@ from ctl.core.plan.steps import PlanError
 from ctl.inspection import Inspection
 from ctl.simulate.execute.run import simulate
 from ctl.simulate.plan.scenario import SimulationOptions, plan_scenario
+from modes import OR_ALONE, WITH_A_REPLICA
 from waiting import TIMEOUT_S, wait_until
 
-THREE = "--durable --nodes 3 --replicas 2"
-TWO = "--durable --nodes 2 --witness"
-ALONE = f"{TWO} --write-alone"
+THREE = " ".join(("--nodes 3 --replicas 2", *WITH_A_REPLICA))
+TWO = " ".join(("--nodes 2 --witness", *WITH_A_REPLICA))
+ALONE = " ".join(("--nodes 2 --witness", *OR_ALONE))
 
 
 def predicted(ctl: Any, arguments: str, status: int | None = 0) -> Any:
     return replace(ctl, group="simulate").json("--node-timeout=1000", *arguments.split(), status=status)
 
 
-@pytest.mark.parametrize("shape", [THREE, ALONE])
+@pytest.mark.parametrize("shape", [THREE, ALONE], ids=["three", "alone"])
 @pytest.mark.parametrize(
     ("fault", "least_ms", "most_ms"),
     [

@@ -307,7 +307,7 @@ def copies_for(minimum: int, size: int) -> int:
 
 
 def directives_for(minimum: int) -> dict[str, object]:
-    """0 gives the defaults, 1 those of `--write-alone`, and more those of `--durable`."""
+    """0 gives the defaults, 1 lets the last node write alone, and more fixes the number of copies."""
     return {
         "min-replicas-to-acknowledge": minimum and max(minimum - 1, 1),
         "min-replicas-policy": "shrink" if minimum == 1 else "refuse",

@@ -213,7 +213,7 @@ class Action:
             _require(not deployment.is_cache and deployment.voters)
             shards = [shard for shard in deployment.shards() if shard.slots]
             most = min(1 + deployment.setup.replicas, *(len(shard.members) for shard in shards))
-            choices = range(most + 1 if most > 1 else 1)  # even --write-alone needs a replica at first
+            choices = range(most + 1 if most > 1 else 1)  # even `shrink` needs a replica at first
             _require(others := [each for each in choices if each not in deployment.minimums])
             deployment.allow_minimum(minimum := self._rng.choice(others))
             self._operator.change("set-config", *chain(*directives_for(minimum).items()))

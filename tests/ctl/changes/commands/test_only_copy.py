@@ -16,6 +16,7 @@ from redis import Redis, RedisError
 from ctl.local.execute import cluster as local
 from ctl.local.execute.node_files import keep_copy
 from gossip.slots import key_slot
+from modes import OR_ALONE
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
@@ -456,7 +457,7 @@ def test_the_aof_of_a_crashed_primary_outlasts_its_removal(ctl: Any, create: Cre
 
 @pytest.mark.parametrize("then", ["remove", "stop and remove"])
 def test_the_aof_of_a_durable_primary_outlasts_its_removal(ctl: Any, create: Create, then: str) -> None:
-    port = create(2, 1, "--durable", "--witness", "--write-alone")
+    port = create(2, 1, *OR_ALONE, "--witness")
     send(port, "SET b confirmed")
     os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
     wait_until(lambda: not ctl.cluster.nodes[0].running)

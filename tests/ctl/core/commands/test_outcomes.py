@@ -146,11 +146,6 @@ def test_check_suggests_no_start_of_a_node_without_files(ctl: Any, create: Creat
     assert f"start {replica}" not in ctl("check", "--json", status=1)
 
 
-def test_create_says_how_running_nodes_become_durable(ctl: Any, free_port: Callable[[], int]) -> None:
-    said = ctl("create", f"127.0.0.1:{free_port()}", "--durable", status=2)
-    assert "set-config min-replicas-to-acknowledge 1 appendonly yes appendfsync always" in said
-
-
 def test_an_empty_plan_replaces_an_older_one(ctl: Any, create: Create, tmp_path: Path) -> None:
     port, plan = create(2, 1), str(tmp_path / "plan")
     ctl("remove-node", str(port + 1), "--out", plan)

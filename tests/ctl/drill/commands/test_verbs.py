@@ -27,6 +27,7 @@ from ctl.drill.plan.history import Write, WriteOutcome
 from ctl.drill.plan.records import DrillRecords
 from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
+from modes import WITH_A_REPLICA
 from verbs import begun
 from waiting import wait_until, wait_until_async
 
@@ -101,7 +102,7 @@ def watched(
     directory = tmp_path_factory.mktemp("drills") / "sentinel"
     server = ["--server", request.getfixturevalue("redis_server_path")] if request.param == "redis" else []
     ports = ["--base-port", str(free_run(3)), "--sentinel-port", str(free_run(3))]
-    args = ["create", "--dir", str(directory), *ports, *(server or ["--durable"])]
+    args = ["create", "--dir", str(directory), *ports, *(server or WITH_A_REPLICA)]
     result = CliRunner().invoke(cli, ["sentinel", *args, "--down-after", str(NODE_TIMEOUT_MS)])
     assert result.exit_code == 0, result.output
     try:
@@ -508,7 +509,7 @@ def test_a_slow_disk_delays_writes_that_are_synced(shoal: Drills) -> None:
 
 
 def test_a_partition_without_a_majority_exceeds_the_limit(ctl: Any, create: Callable[..., int]) -> None:
-    create(2, 0, "--no-voters", "--node-option=enable-debug-command=yes")
+    create(2, 0, "--node-option=enable-debug-command=yes")
     drills = type(ctl)(ctl.directory, "drill")
     report = drills.json("partition", "--duration=1", "--max-unavailable-ms=100", *QUICK, status=1)
     assert all(each["expected"] for each in report["outages"])

@@ -21,7 +21,8 @@ from waiting import wait_until
 @pytest.fixture(scope="module")
 def original(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:
     """Four nodes that run, with a hundred keys that are on disk. No slow start causes a failover."""
-    shared_ctl("create", "--nodes", "4", "--no-voters", "--base-port", str(free_run(4)), "--timeout", "120")
+    shared_ctl("create", "--nodes", "4", "--base-port", str(free_run(4)), "--timeout", "120")
+    shared_ctl("voters", "--primaries", "--yes")
     with RedisCluster(host="127.0.0.1", port=shared_ctl.cluster.nodes[0].port) as client:
         for number in range(100):
             client.set(f"key:{number}", number)

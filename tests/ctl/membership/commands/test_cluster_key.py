@@ -13,6 +13,7 @@ from redis import Redis, RedisError
 
 from ctl.core.plan.engines import ALLOW_MIXING, BUS_PROTECTION
 from ctl.local.execute.prefork import OWN_SERVER
+from modes import WITH_A_REPLICA
 from programs import program
 from small_clusters import Create
 from waiting import wait_until
@@ -56,7 +57,7 @@ def start(tmp_path: Path, free_run: Callable[[int], int]) -> Iterator[Start]:
 def test_a_node_gets_the_key_and_keeps_users_and_settings_without_a_file(
     ctl: Any, create: Create, start: Start
 ) -> None:
-    port = create(3, 2, "--password", PASSWORD, "--durable", "--node-option=user=app on >own ~* +get")
+    port = create(3, 2, "--password", PASSWORD, *WITH_A_REPLICA, "--node-option=user=app on >own ~* +get")
     ctl("set-config", "timeout", "500", "--yes")
     wait_until(lambda: send(port, "CLUSTER KEY"), "the cluster has a key")
     new, key = start(), send(port, "CLUSTER KEY")

@@ -21,6 +21,7 @@ from ctl.local.execute import ports
 from ctl.local.execute.processes import is_running
 from ctl.membership.plan import create as create_plan
 from ctl.slots.execute import move_step
+from modes import WITH_A_REPLICA
 from shoal.testing import Cluster
 from waiting import wait_until
 
@@ -63,7 +64,7 @@ def test_create_and_destroy(ctl: Any, redis_server_path: str, free_run: Callable
 def test_a_durable_cluster(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Replicas confirm writes from the start; each directive may be overruled, and doctor knows it."""
     options = ["--node-option", "appendfsync=everysec"]
-    ctl.json("create", "--durable", "--base-port", str(free_run(6)), *options)
+    ctl.json("create", *WITH_A_REPLICA, "--base-port", str(free_run(6)), *options)
     for name, value in (
         ("min-replicas-to-acknowledge", "1"),
         ("appendonly", "yes"),
@@ -71,12 +72,6 @@ def test_a_durable_cluster(ctl: Any, free_run: Callable[[int], int]) -> None:
     ):
         assert set(map(tuple, ctl.json("call", "CONFIG", "GET", name).values())) == {(name, value)}
     assert "unsynced-writes" in ctl("doctor", "--json", status=1)
-
-
-def test_durable_mode_needs_shoal_replicas(ctl: Any) -> None:
-    assert "--durable needs replicas" in ctl("create", "--durable", "--replicas", "0", status=2)
-    assert "a different server" in ctl("create", "--durable", "--server", "redis-server", status=2)
-    assert "--durable is for nodes that create starts" in ctl("create", "h:1", "--durable", status=2)
 
 
 def test_nodes_on_another_loopback_address(ctl: Any, free_run: Callable[[int], int]) -> None:

@@ -13,6 +13,7 @@ import trio
 
 from ctl.changes.execute.journal.lock import KEY, Lock, LockedError, locked
 from ctl.core.execute.connect.fleet import Credentials
+from modes import WITH_A_REPLICA
 from waiting import wait_until, wait_until_async
 
 
@@ -43,7 +44,7 @@ async def assert_locked(ctl: Any) -> None:
 
 def test_a_durable_shard_gets_a_new_replica(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
-    ctl("create", "--durable", "--nodes", "2", "--replicas", "1", "--base-port", str(port))
+    ctl("create", *WITH_A_REPLICA, "--nodes", "2", "--replicas", "1", "--base-port", str(port))
     ctl("stop", str(port + 1))
     ctl("add-node", "--replica", "--yes")
     with redis.Redis("127.0.0.1", port) as client:

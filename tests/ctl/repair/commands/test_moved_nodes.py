@@ -11,6 +11,7 @@ import pytest
 from redis import Redis, RedisCluster, RedisError
 
 from ctl.local.execute import cluster as local
+from modes import WITH_A_REPLICA
 from programs import program
 from waiting import wait_until
 
@@ -49,7 +50,7 @@ def test_fix_repairs_a_cluster_whose_nodes_have_all_moved(
     if kind == "valkey":
         first = create(3, 0, "--server", program("valkey-9/valkey-server"))
     else:
-        first = create(3, 2, "--durable") if kind == "durable" else create(3, 0)
+        first = create(3, 2, *WITH_A_REPLICA) if kind == "durable" else create(3, 0)
     addresses = restart_at(ctl, {first + at: f"127.0.1.{at + 1}" for at in range(3)})
     one, every = ("--addr", addresses[0]), ("--addr", ",".join(addresses))
 

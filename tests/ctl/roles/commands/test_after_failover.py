@@ -34,7 +34,9 @@ def test_a_takeover_by_a_replica_that_is_primary_already_succeeds(
 ) -> None:
     """With a second replica, it must not be taken for a request to promote that one."""
     size = ("--nodes", str(replicas + 1), "--replicas", str(replicas), "--base-port", str(free_run(3)))
-    ctl("create", *size, "--no-voters", *([] if server == "shoal" else ["--server", program(server)]))
+    ctl("create", *size, *([] if server == "shoal" else ["--server", program(server)]))
+    if replicas > 1:
+        ctl("voters", "--primaries", "--yes")
     _, (successor, *_) = kill_primary(ctl)
     ctl("failover", str(successor), "--takeover", "--yes")
     assert f"127.0.0.1:{successor} is already a primary" in ctl("failover", str(successor), "--takeover")

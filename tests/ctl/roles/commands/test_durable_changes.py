@@ -14,6 +14,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from modes import WITH_A_REPLICA
 from waiting import PACE_S, TIMEOUT_S, wait_until
 
 KEY = "{shoal-ctl}:counter"  # in the shard of ctl's lock
@@ -24,7 +25,7 @@ LIBRARY = "#!lua name=lib\nredis.register_function('one', function() return 1 en
 def durable(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:
     first = free_run(9)
     shared_ctl(
-        "create", "--durable", "--base-port", str(first + 1), "--proxy-port", str(first),
+        "create", *WITH_A_REPLICA, "--base-port", str(first + 1), "--proxy-port", str(first),
         "--node-option", "min-replicas-acknowledge-timeout=20000",
     )  # fmt: skip
     return shared_ctl
@@ -153,7 +154,7 @@ def test_a_new_primary_gets_functions_at_once_and_slots_only_with_a_replica(dura
 def test_a_reshard_that_lacks_a_replica_stops_and_resumes_with_a_new_one(
     ctl: Any, free_run: Callable[[int], int], damaged: str
 ) -> None:
-    ctl("create", "--durable", "--base-port", str(free_run(7)))
+    ctl("create", *WITH_A_REPLICA, "--base-port", str(free_run(7)))
     source = shard(ctl)[0]
     slot = call(source, "CLUSTER", "KEYSLOT", KEY)
     target = next(node.port for node in ctl.cluster.nodes[:3] if node.port != source)

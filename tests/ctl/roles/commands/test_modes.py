@@ -165,7 +165,6 @@ def test_shards_that_are_added_to_two_nodes_get_records(ctl, start):
     ("options", "cause"),
     [
         (["--cache"], None),
-        (["--no-voters"], "--no-voters is given"),
         (["--", "--save", ""], "save is given"),
         (["--", "--appendonly", "yes"], "appendonly is given"),
     ],

@@ -6,6 +6,7 @@ import signal
 import pytest
 import redis
 
+from modes import OR_ALONE, WITH_A_REPLICA
 from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 
@@ -23,9 +24,8 @@ def record_states(ctl):
 
 
 def test_a_survivor_writes_alone_only_if_asked_to(ctl, free_run):
-    assert "--witness" in ctl("create", "--durable", "--write-alone", "--nodes", "2", status=2)
     port = free_run(3)
-    output = ctl("create", "--durable", "--nodes", "2", "--witness", "--base-port", str(port))
+    output = ctl("create", *WITH_A_REPLICA, "--nodes", "2", "--witness", "--base-port", str(port))
     assert "refuses writes while any of its nodes is down" in " ".join(output.split())
     ctl("set-config", "--yes", "min-replicas-policy", "shrink")
     ctl("stop", str(port + 1))
@@ -35,7 +35,8 @@ def test_a_survivor_writes_alone_only_if_asked_to(ctl, free_run):
 
 def test_set_config_the_autopilot_and_add_node_complete_the_mode(ctl, free_run, tmp_path):
     port = free_run(3)
-    ctl("create", "--nodes", "3", "--replicas", "2", "--no-voters", "--base-port", str(port))
+    ctl("create", "--nodes", "3", "--replicas", "2", "--base-port", str(port))
+    ctl("voters", "--primaries", "--yes")
     ctl("set-config", "--yes", "min-replicas-to-acknowledge", "1", "appendonly", "yes")
     assert record_states(ctl) == {"active"}
 
@@ -57,7 +58,7 @@ def test_set_config_the_autopilot_and_add_node_complete_the_mode(ctl, free_run, 
 @pytest.mark.parametrize(("keys", "option"), [([], "--takeover"), (["early"], "--force")])
 def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_run, keys, option):
     port = free_run(3)
-    ctl("create", "--durable", "--write-alone", "--nodes", "2", "--witness", "--base-port", str(port))
+    ctl("create", *OR_ALONE, "--nodes", "2", "--witness", "--base-port", str(port))
     with connect(port) as primary:
         for key in keys:
             primary.set(key, "value")
@@ -77,7 +78,7 @@ def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_
 
 def test_a_forced_promotion_says_at_once_that_writes_need_a_replica(ctl, free_run):
     port = free_run(3)
-    ctl("create", "--durable", "--nodes", "2", "--witness", "--base-port", str(port))
+    ctl("create", *WITH_A_REPLICA, "--nodes", "2", "--witness", "--base-port", str(port))
     with connect(port) as primary, connect(port + 1) as replica:
         primary.set("key", "value")
         replica.config_set("cluster-replica-no-failover", "yes")

@@ -63,7 +63,6 @@ def test_one_shard_fails_over_by_itself(ctl: Any, free_run: Callable[[int], int]
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        ("create --witness --no-voters", "mutually exclusive"),
         ("create --witness 127.0.0.1:1", "takes no address"),
         ("create 127.0.0.1:1 --witness", "needs an address"),
         ("add-node --witness --replica", "cannot be a replica"),

@@ -11,6 +11,7 @@ import pytest
 from redis import Redis
 
 from ctl.sentinel.commands.status import look
+from modes import WITH_A_REPLICA
 from small_clusters import send
 from waiting import wait_until
 from watching import NAME, kill_primary, problems
@@ -97,7 +98,7 @@ def test_a_replica_is_not_removed_while_the_primary_lists_it(watched: Any, deplo
 
 
 def test_a_removal_warns_if_writes_need_the_replica(watched: Any, deploy: Deploy) -> None:
-    port = deploy(2, "--durable")
+    port = deploy(2, *WITH_A_REPLICA)
     assert watched.json("remove", str(port + 2), "--yes")["notes"] == []
     assert "will refuse all writes" in watched("remove", str(port + 1), status=2)
     send(port, "ACL SETUSER default -config")

@@ -117,7 +117,6 @@ def test_invalid_options_are_rejected_before_anything_starts(
         (["--sentinels", "2", "--quorum", "3"], "a quorum of 3 cannot be reached by 2 sentinels"),
         (["--name", "my master"], "is invalid"),
         (["--base-port", "11000", "--sentinel-port", "11001"], "other ports with --base-port"),
-        (["--durable", "--replicas", "0"], "--durable needs replicas"),
         (["--user", "bob"], "--user is for servers that are already running"),
         (["--host", "0.0.0.0"], "is not an address that others can use"),
         (["--node-option", "replicaof=1.2.3.4 5"], "is set by create itself"),

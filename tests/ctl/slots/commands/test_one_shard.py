@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from redis import Redis
 
 from ctl.cli import cli
+from modes import WITH_A_REPLICA
 from small_clusters import send
 
 WAY_OUT = "ctl cluster set-config cluster-one-shard no"
@@ -20,7 +21,9 @@ def test_its_life_from_create_to_a_second_shard(
 ) -> None:
     base = free_run(6)
     port = base + 5
-    created = ctl("create", "--one-shard", "--durable", "--base-port", str(base), "--proxy-port", str(port))
+    created = ctl(
+        "create", "--one-shard", *WITH_A_REPLICA, "--base-port", str(base), "--proxy-port", str(port)
+    )
     assert f"Applications:   redis://127.0.0.1:{port}\n" in created
     status = ctl.json("status")
     assert (status["one_shard"], len(status["nodes"]), status["unsharded_databases"]) == (True, 3, [])
