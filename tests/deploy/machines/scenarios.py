@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
 import threading
@@ -21,8 +22,10 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from failures.network import address
+from shoal.testing import Node
 from waiting import wait_until
 
+ROOT = Path(__file__).parents[3]
 FLOATING = "192.0.2.100"
 MAIN = "--cluster main --yes"
 
@@ -31,6 +34,13 @@ MAIN = "--cluster main --yes"
 def machines(tmp_path: Path) -> Iterator[Machines]:
     with closing(Machines(4, tmp_path)) as made:
         yield made
+
+
+def lines_of(page: str) -> list[str]:
+    """The commands of its block for a deployment, with this network's machines."""
+    [block] = re.findall(r"(?m)^ctl cluster deploy [^`]*", (ROOT / page).read_text())
+    block = re.sub(r"10\.0\.0\.(\d)\b", r"m\1", block.replace("10.0.0.100", FLOATING))
+    return [line.partition("#")[0].strip().removeprefix("ctl ") for line in block.splitlines()]
 
 
 def connect(deployed: dict) -> redis.Redis:
@@ -91,7 +101,8 @@ def served_certificate(host: str, cacert: str) -> str:
 
 
 def test_life(machines: Machines) -> None:
-    deploy = f"cluster deploy m1 m2 m3 --address {FLOATING} --backups --metrics"
+    deploy, bring_data = lines_of("README.md")
+    assert lines_of("docs/operations.md")[0] == (deploy := f"{deploy} --metrics")
     assert "install Shoal on m3" in machines.ctl(f"{deploy} --dry-run")
     assert not (machines.home / "config").exists()
     deployed = machines.document(deploy)
@@ -106,6 +117,13 @@ def test_life(machines: Machines) -> None:
         c.ping()
     assert {each.stat().st_mode & 0o777 for each in Path(deployed["cacert"]).parent.iterdir()} == {0o600}
     assert machines.run(1, "cd /etc/shoal; find . -type f -perm /077") == "./ca.crt"
+
+    assert machines.ctl("cluster targets --cluster main").count(":912") == 6
+    machines.ctl("cluster doctor --cluster main --fail-on error")
+    with Node() as old:
+        old.call("SET", "brought", "along")
+        machines.ctl(bring_data.replace("OLD_REDIS:6379", f"127.0.0.1:{old.port}") + " --yes")
+    assert "along" in machines.ctl("shell --cluster main GET brought")
 
     writer = Writer(deployed)
     writer.await_progress()
