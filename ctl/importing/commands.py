@@ -56,7 +56,12 @@ COPYING = (
 )  # fmt: skip
 
 
-@click.command("import", cls=Verb, example="ctl cluster import 10.0.0.9:6379 --cutover")
+@click.command(
+    "import",
+    cls=Verb,
+    example="ctl cluster import 10.0.0.9:6379 --cutover",
+    usual="--live --cutover --source-password --match --replace --skip-existing --dry-run",
+)
 @click.argument("source", metavar="HOST:PORT|FILE|FOLDER")
 @source_options
 @click.option(

@@ -55,7 +55,7 @@ UNKNOWN_SUPPORT = (
 )
 
 
-@click.command("upgrade", cls=Verb, example="ctl cluster upgrade --server valkey-server")
+@click.command("upgrade", cls=Verb, example="ctl cluster upgrade --dry-run")
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @click.option(
     "--server", help="Switch a local cluster to another server: shoal, redis-server, valkey-server."
@@ -76,13 +76,14 @@ def command(
 ) -> None:
     """Upgrade node by node without downtime.
 
-    Restarts the nodes with the version that is installed now, or with another server (--server). The new
-    version is first tried beside the cluster, with the settings and data of its nodes. Replicas come first,
-    and each primary hands its slots to a replica before it is stopped. A node is upgraded when it is
-    synchronised and the others reach it. If that fails, it goes back to its old version and the
-    upgrade stops; `ctl cluster resume` continues it, and `ctl cluster rollback` undoes it. Without NODES, all
-    are upgraded. Shoal nodes must run at least the previous release. The machines of a deployed cluster get a
-    copy of this ctl's installation; to go back, upgrade with the former ctl.
+    Restarts the NODES, or all, with the version that is installed now, or with another --server. Shoal nodes
+    must run at least the previous release. The machines of a deployed cluster get a copy of this ctl's
+    installation; to go back, upgrade with the former ctl.
+
+    The new version is first tried beside the cluster, with the settings and data of its nodes. Replicas come
+    first, and each primary hands its slots to a replica before it is stopped. If a node then fails to sync
+    or to reach the others, it goes back to its old version and the upgrade stops; `ctl cluster resume`
+    continues it, and `ctl cluster rollback` undoes it.
     """
     opts = ChangeOptions.of(options)
     is_deployed = opts.where.deployed is not None and restart_command is None

@@ -60,7 +60,12 @@ def fault_options(function: Decorated) -> Decorated:
     return function
 
 
-@click.command("simulate", cls=Verb, example="ctl simulate --nodes 120 --zones 3 --power-off zone:a")
+@click.command(
+    "simulate",
+    cls=Verb,
+    example="ctl simulate --nodes 120 --zones 3 --power-off zone:a",
+    usual="--kill --power-off --pause --cut-off --nodes --replicas --zones",
+)
 @fault_options
 @click.option("--duration", type=Duration(0.01, 3600), help="Time until the faults end.  [default: never]")
 @click.option(

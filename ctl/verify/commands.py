@@ -31,7 +31,12 @@ from ctl.verify.render import report_document, report_lines
 WAIT = Duration(0.1, 86_400)
 
 
-@click.command("verify", cls=Verb, example="ctl cluster verify 10.0.0.9:6379")
+@click.command(
+    "verify",
+    cls=Verb,
+    example="ctl cluster verify 10.0.0.9:6379",
+    usual="--source-password --match --ignore-extra",
+)
 @click.argument("source", metavar="[HOST:PORT|FILE|FOLDER]", required=False)
 @source_options
 @click.option("--ignore-extra", is_flag=True, help="Accept what only the cluster has.")

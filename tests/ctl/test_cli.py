@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ctl.cli import CLUSTER_VERBS, DRILL_VERBS, NODE_VERBS, OTHER_NAMES, SENTINEL_VERBS, cli
+from releases import verbs
 
 VERBS = [("cluster", verb) for verb in CLUSTER_VERBS] + [("sentinel", verb) for verb in SENTINEL_VERBS]
 
@@ -242,3 +244,21 @@ def test_help_has_an_example_and_the_verbs_own_options_first(group: str, verb: s
     own, _, shared = output.partition("Common options:")
     assert "--json" in shared
     assert "--json" not in own.partition("Options:")[2]
+
+
+def test_help_explains_few_options_and_help_all_explains_each() -> None:
+    for path, flags in verbs(cli):
+        if "--help-all" in flags:
+            short, full = (ctl(*path.split()[1:], flag).output for flag in ("--help", "--help-all"))
+            names = {flag for flag in flags if re.fullmatch(r"--[a-z-]+", flag)}
+            explained = re.search(r"(?s)\nOptions:(.*?)\n\n", short)
+            assert not explained or explained[1].count("\n  -") <= 9, path
+            assert names <= set(re.findall(r"--[a-z-]+", short)), path
+            assert names <= set(re.findall(r"(?m)(?:^  (?:-\w, )?| / )(--[a-z-]+)", full)), path
+            assert "TLS." in full or "--tls" not in names, path
+
+
+def test_help_all_needs_no_arguments_and_runs_nothing() -> None:
+    short, full = (ctl("cluster", "import", flag) for flag in ("--help", "--help-all"))
+    assert (short.exit_code, full.exit_code) == (0, 0)
+    assert ["Client certificate for the source" in each.output for each in (short, full)] == [False, True]

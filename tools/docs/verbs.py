@@ -18,7 +18,7 @@ from ctl.errors import EXIT_STATUSES
 from tools.docs.markup import code_block, code_list, descriptions, escape, heading_link, table
 
 _INTRODUCTION = """\
-Every verb, option and [finding](#findings) of `ctl`. `--help` prints the same for one verb.
+Every verb, option and [finding](#findings) of `ctl`. `--help-all` prints the same for one verb.
 The [guide](../ctl.md) explains how `ctl` selects a cluster, plans a change and recovers from an
 interruption.
 
@@ -78,9 +78,9 @@ def _summary(ctx: click.Context) -> str:
 
 
 def _options(ctx: click.Context) -> list[click.Option]:
-    """Leaves out hidden options, and the --yes that is ignored by verbs that never ask."""
+    """Leaves out hidden options, --help-all, and the --yes that is ignored by verbs that never ask."""
     options = [each for each in ctx.command.params if isinstance(each, click.Option) and not each.hidden]
-    return [each for each in options if each.expose_value or each.name != "yes"]
+    return [each for each in options if each.expose_value or each.name not in ("yes", "help_all")]
 
 
 def _common_options(verbs: list[click.Context]) -> list[tuple[str, str]]:

@@ -31,7 +31,12 @@ from ctl.core.render.console import say
 from ctl.errors import UsageError
 
 
-@click.command("archive", cls=Verb, example="ctl cluster archive /backups --keep-daily 7 --keep-changes 2d")
+@click.command(
+    "archive",
+    cls=Verb,
+    example="ctl cluster archive /backups --keep-daily 7 --keep-changes 2d",
+    usual="--every --keep-daily --keep-changes --store-with",
+)
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
 @click.option("--every", type=PERIOD, help="Time between backups.  [default: 1d]")
 @keep_options

@@ -41,7 +41,9 @@ from ctl.roles.commands.successors import replica_comparison
 EXAMPLE = "ctl cluster backup /backups --keep-daily 7 --keep-weekly 4 --test-restore"
 
 
-@click.command("backup", cls=Verb, example=EXAMPLE)
+@click.command(
+    "backup", cls=Verb, example=EXAMPLE, usual="--every --keep-daily --test-restore --list --verify"
+)
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
 @snapshot_options
 @keep_options

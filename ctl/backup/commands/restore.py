@@ -45,7 +45,12 @@ from ctl.slots.plan.capacity import EVICTS
 from ctl.text import count
 
 
-@click.command("restore", cls=Verb, example="ctl cluster restore ../backup-1 --replace")
+@click.command(
+    "restore",
+    cls=Verb,
+    example="ctl cluster restore ../backup-1 --replace",
+    usual="--at --before-flush --match --replace --skip-existing --dry-run",
+)
 @click.argument("where", metavar="DIR", type=click.Path(path_type=Path))
 @point_in_time_options
 @selection_options(keeps_number=True)

@@ -29,6 +29,7 @@ from ctl.changes.render.change import done_line, outcome_line, plan_document, pr
 from ctl.changes.render.change_page import change_page
 from ctl.core.commands.common import (
     ClusterTarget,
+    SharedOption,
     confirm,
     json_option,
     run,
@@ -155,8 +156,8 @@ def stage_options[Decorated: Callable[..., object]](function: Decorated) -> Deco
 def plan_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     dry = click.option("--dry-run", is_flag=True, help="Show what would be done and what it costs.")
     path = click.Path(path_type=Path, dir_okay=False)
-    out = click.option("--out", type=path, help="Write the plan to a file for `apply`; run nothing.")
-    return dry(out(function))
+    text = "Write the plan to a file for `apply`; run nothing."
+    return dry(click.option("--out", cls=SharedOption, type=path, help=text)(function))
 
 
 def journal_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
@@ -170,7 +171,9 @@ def accept_data_option[Decorated: Callable[..., object]](function: Decorated) ->
 
 
 def timeout_option(help_text: str) -> Callable[[Decorated], Decorated]:
-    return click.option("--timeout", default="60s", type=Duration(0.1), show_default=True, help=help_text)
+    return click.option(
+        "--timeout", cls=SharedOption, default="60s", type=Duration(0.1), show_default=True, help=help_text
+    )
 
 
 def run_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
@@ -178,6 +181,7 @@ def run_options[Decorated: Callable[..., object]](function: Decorated) -> Decora
     timeout = timeout_option("Time for each step, except moving slots.")
     by_migrate = click.option(
         "--no-atomic",
+        cls=SharedOption,
         is_flag=True,
         help="Move keys with MIGRATE even if the nodes support atomic slot migration.",
     )

@@ -15,7 +15,9 @@ import sys
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
+from textwrap import wrap
 from typing import Any, NoReturn, TypeVar
 
 import click
@@ -42,6 +44,7 @@ from ctl.text import one_line, without_urls
 
 DEFAULT_DIRECTORY = "data/shoal"
 TLS = "ctl.tls"
+HELP_ALL = "--help-all"
 STOPPING_NOTICE_S = 0.7
 STOPPING = "ctl: stopping after the current step"
 ANSWER_WITHIN_S = 2.0
@@ -55,47 +58,51 @@ Decorated = TypeVar("Decorated", bound=Callable[..., object])
 
 
 class SharedOption(click.Option):
-    """An option that most verbs have; help lists these in a separate group."""
+    """An option that many verbs have. --help only names it, unless it is among the verb's `usual` ones."""
 
 
 class Verb(click.Command):
     """A command that exits with ctl's standard statuses. Its help lists them after an `example`.
 
-    Every verb accepts --yes, so that a script can always pass it; most verbs never ask.
+    `usual` names the options that --help explains; by default, all but the shared ones. --help-all explains
+    the others too. Every verb accepts --yes, so that a script can always pass it; most verbs never ask.
     """
 
-    def __init__(self, *args: Any, example: str, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, example: str, usual: str = "", **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.epilog = f"\b\nExample:\n  {example}\n\n{EXIT_STATUSES}"
         self.example = example
-        names = {parameter.name for parameter in self.params}
-        if "as_json" in names and "yes" not in names:
-            never_asks = SharedOption(
-                ["--yes", "-y"],
-                is_flag=True,
-                expose_value=False,
-                help="Accepted, but this command never asks.",
+        options = {each.opts[0]: each for each in self.params if isinstance(each, click.Option)}
+        own = [name for name, each in options.items() if not isinstance(each, SharedOption)]
+        self.usual = [options[name] for name in usual.split() or own]
+        flag = partial(SharedOption, is_flag=True, expose_value=False)
+        if "--json" in options and "--yes" not in options:
+            self.params.append(flag(["--yes", "-y"], help="Accepted, but this command never asks."))
+        if options:
+            self.params.append(
+                flag([HELP_ALL], is_eager=True, callback=_help_all, help="Explain all options.")
             )
-            self.params.append(never_asks)
 
     def get_help(self, ctx: click.Context) -> str:
         return as_typed(super().get_help(ctx))
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Lists the verb's own options before the shared ones."""
-        help_option = self.get_help_option(ctx)
-        own: list[tuple[str, str]] = []
-        shared: list[tuple[str, str]] = []
-        for parameter in self.get_params(ctx):
-            record = parameter.get_help_record(ctx) if isinstance(parameter, click.Option) else None
-            if record is not None:
-                (shared if isinstance(parameter, SharedOption) or parameter is help_option else own).append(
-                    record
-                )
-        for title, records in (("Options", own), ("Common options", shared)):
-            if records:
-                with formatter.section(title):
+        """Explains the usual options, and names the others."""
+        others = [each for each in self.params if isinstance(each, click.Option) and each not in self.usual]
+        own = [each for each in others if not isinstance(each, SharedOption)]
+        shared = [each for each in others if each not in own]
+        for title, options in (("Options", self.usual), ("More options", own), ("Common options", shared)):
+            if not (records := [record for each in options if (record := each.get_help_record(ctx))]):
+                continue
+            with formatter.section(title):
+                if options is self.usual or HELP_ALL in ctx.meta:
                     formatter.write_dl(records)
+                    continue
+                names = [each.opts[0] for each in options if not each.hidden and each.opts != [HELP_ALL]]
+                lines = wrap(" ".join(names), formatter.width - 2, break_on_hyphens=False)
+                formatter.write("".join(f"  {line}\n" for line in lines))
+        if others and HELP_ALL not in ctx.meta:
+            formatter.write(f"\n{HELP_ALL} explains all options.\n")
 
     def invoke(self, ctx: click.Context) -> Any:
         try:
@@ -104,6 +111,13 @@ class Verb(click.Command):
             _end(ctx, error.text, for_this_cluster(error.hint), error.status)
         except KeyboardInterrupt, click.Abort:
             _end(ctx, "interrupted", "", EXIT_INTERRUPTED)
+
+
+def _help_all(ctx: click.Context, _parameter: click.Parameter, value: bool) -> None:
+    if value and not ctx.resilient_parsing:
+        ctx.meta[HELP_ALL] = True
+        click.echo(ctx.get_help())
+        ctx.exit()
 
 
 def _end(ctx: click.Context, text: str, hint: str, status: int) -> NoReturn:
@@ -174,7 +188,7 @@ def all_option(things: str) -> Callable[[Decorated], Decorated]:
 
 def maxmemory_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     text = "Go on even if a node lacks memory for the data. A cache (allkeys-*) needs no such flag."
-    return click.option("--ignore-maxmemory", is_flag=True, help=text)(function)
+    return click.option("--ignore-maxmemory", cls=SharedOption, is_flag=True, help=text)(function)
 
 
 def directory_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:

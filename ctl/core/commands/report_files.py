@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from ctl.core.commands.common import SharedOption
 from ctl.core.render.console import say
 from ctl.errors import CtlError
 
@@ -15,7 +16,7 @@ def html_option[Decorated: Callable[..., object]](function: Decorated) -> Decora
     """Adds --html, which also writes the final report as a page."""
     path = click.Path(path_type=Path, dir_okay=False)
     help_text = "Write an HTML report with charts, in a single file."
-    return click.option("--html", type=path, metavar="FILE", help=help_text)(function)
+    return click.option("--html", cls=SharedOption, type=path, metavar="FILE", help=help_text)(function)
 
 
 def require_writable(paths: Iterable[Path]) -> None:

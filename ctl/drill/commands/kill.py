@@ -11,7 +11,12 @@ from ctl.core.commands.common import Verb
 from ctl.drill.commands.common import command_options, drill, drill_options, duration_option, sentinel_options
 
 
-@click.command("kill", cls=Verb, example="ctl drill kill 7000 --max-lost 0")
+@click.command(
+    "kill",
+    cls=Verb,
+    example="ctl drill kill 7000 --max-lost 0",
+    usual="--duration --max-unavailable-ms --max-lost --html",
+)
 @click.argument("node", type=node_name, required=False)
 @duration_option
 @sentinel_options

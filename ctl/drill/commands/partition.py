@@ -11,7 +11,12 @@ from ctl.core.commands.common import Verb
 from ctl.drill.commands.common import drill, drill_options, duration_option
 
 
-@click.command("partition", cls=Verb, example="ctl drill partition --side 7000,7003")
+@click.command(
+    "partition",
+    cls=Verb,
+    example="ctl drill partition --side 7000,7003",
+    usual="--side --duration --max-unavailable-ms --max-lost --html",
+)
 @click.option(
     "--side",
     "sides",

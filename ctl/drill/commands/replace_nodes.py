@@ -23,7 +23,12 @@ from ctl.errors import UsageError
 TIMEOUT_S = 300.0
 
 
-@click.command("replace-nodes", cls=Verb, example="ctl drill replace-nodes --html drill.html")
+@click.command(
+    "replace-nodes",
+    cls=Verb,
+    example="ctl drill replace-nodes --html drill.html",
+    usual="--file --max-unavailable-ms --max-lost --html",
+)
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @click.option("--file", type=FILE, help="The file for the drill's own autopilot, which names spare nodes.")
 @click.option(

@@ -11,7 +11,12 @@ from ctl.core.commands.common import Verb
 from ctl.drill.commands.common import command_options, drill, drill_options
 
 
-@click.command("restart-rolling", cls=Verb, example="ctl drill restart-rolling --max-unavailable-ms 500")
+@click.command(
+    "restart-rolling",
+    cls=Verb,
+    example="ctl drill restart-rolling --max-unavailable-ms 500",
+    usual="--max-unavailable-ms --max-lost --html",
+)
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @command_options
 @drill_options

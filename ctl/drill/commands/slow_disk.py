@@ -12,7 +12,12 @@ from ctl.core.commands.durations import Duration
 from ctl.drill.commands.common import drill, drill_options
 
 
-@click.command("slow-disk", cls=Verb, example="ctl drill slow-disk 7000")
+@click.command(
+    "slow-disk",
+    cls=Verb,
+    example="ctl drill slow-disk 7000",
+    usual="--delay-ms --duration --max-unavailable-ms --max-lost --html",
+)
 @click.argument("nodes", type=node_name, nargs=-1, metavar="[NODE]...")
 @click.option(
     "--delay-ms",

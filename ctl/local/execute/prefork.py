@@ -16,7 +16,7 @@ OWN_SERVER = (sys.executable, "-P", "-m", "node")
 _FORKING = (*OWN_SERVER, "forkserver", " " * 1024)  # space in which `ps` shows the arguments of each node
 _STARTING = {"cluster create": 1, "sentinel create": 2}
 """The commands that start nodes, and in how many rounds: sentinels start once the servers are ready."""
-_OTHERWISE = {"--help", "-h", "--server"}
+_OTHERWISE = {"--help", "--help-all", "-h", "--server"}
 
 
 class PreforkProcess(NamedTuple):

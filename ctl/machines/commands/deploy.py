@@ -52,7 +52,12 @@ def _host(text: str) -> str:
     return text
 
 
-@click.command("deploy", cls=CreateVerb, example="ctl cluster deploy 10.0.0.1 10.0.0.2 10.0.0.3")
+@click.command(
+    "deploy",
+    cls=CreateVerb,
+    example="ctl cluster deploy 10.0.0.1 10.0.0.2 10.0.0.3",
+    usual="--cluster --address --balancer --backups --one-shard --dry-run",
+)
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
 @click.option(
     "--cluster", "name", default="main", type=_name, metavar="NAME", show_default=True, help="Its name."

@@ -54,7 +54,12 @@ def _witness(text: str | Address) -> str | Address:
     return text if text == LOCAL else address(text)
 
 
-@click.command("create", cls=CreateVerb, example="ctl cluster create --nodes 6 --replicas 1")
+@click.command(
+    "create",
+    cls=CreateVerb,
+    example="ctl cluster create --shards 3 --proxy-port 7379",
+    usual="--shards --replicas --one-shard --cache --proxy-port --dir",
+)
 @click.argument("addresses", nargs=-1, type=address, metavar="[HOST:PORT]...")
 @click.option("--nodes", default=6, type=click.IntRange(1, 1000), show_default=True, help="Nodes to start.")
 @click.option("--shards", type=click.IntRange(1, 1000), help="Primaries, each with its --replicas.")
@@ -115,8 +120,8 @@ def command(
 ) -> None:
     """Start a local cluster, or join running nodes to one.
 
-    Without ADDRESSES, starts nodes on this machine in the background, in their own directory. Directives for
-    them may also follow after --, for example: ctl cluster create -- --cluster-node-timeout 2000
+    Without ADDRESSES, starts six nodes, or --shards with their replicas, in the background on this machine.
+    Directives for them may follow after --, for example: ctl cluster create -- --cluster-node-timeout 2000
 
     The new nodes require the password in --password or SHOAL_PASSWORD, and ctl remembers it.
 

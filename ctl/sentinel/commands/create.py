@@ -28,7 +28,12 @@ from ctl.sentinel.execute.local import SentinelSpec, create_watched
 from ctl.sentinel.render import show_created
 
 
-@click.command("create", cls=CreateVerb, example="ctl sentinel create --replicas 2 --sentinels 3")
+@click.command(
+    "create",
+    cls=CreateVerb,
+    example="ctl sentinel create --replicas 2 --sentinels 3",
+    usual="--replicas --sentinels --name --cache",
+)
 @click.option(
     "--replicas", default=2, type=click.IntRange(0, 100), show_default=True, help="How many replicas."
 )

@@ -59,7 +59,12 @@ class ShellVerb(PassthroughVerb):
         return "list keys with --scan and no command" if is_mistake else ""
 
 
-@click.command("shell", cls=ShellVerb, example="ctl shell --db 1 HGETALL user:7")
+@click.command(
+    "shell",
+    cls=ShellVerb,
+    example="ctl shell --db 1 HGETALL user:7",
+    usual="--addr --cluster --db --node --scan --pattern",
+)
 @click.argument("args", nargs=-1, metavar="[CMD]...", type=click.UNPROCESSED)
 @click.option("--db", "-n", type=click.IntRange(0), help="Database to select; by default the URL's, or 0.")
 @click.option("--node", type=node_name, help="Talk to this node only, and follow no redirection.")

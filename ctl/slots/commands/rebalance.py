@@ -23,7 +23,9 @@ from ctl.text import listed
 from gossip.slots import SlotSet
 
 
-@click.command("rebalance", cls=Verb, example="ctl cluster rebalance --use-empty")
+@click.command(
+    "rebalance", cls=Verb, example="ctl cluster rebalance --use-empty", usual="--by --use-empty --dry-run"
+)
 @click.option(
     "--weight",
     "weights",
