@@ -24,9 +24,12 @@ from ctl.drill.execute.history_file import read_history
 from ctl.importing.execute.journal import ImportJournal
 from ctl.local.execute import cluster as local
 from ctl.local.execute.baseline import read_baseline
+from ctl.machines.execute import record
+from ctl.machines.plan import Machine, Setup
 from ctl.snapshot import Address
 from ctl.sources.plan.origin import DataSource
 from node.formats.batches.keys import KeyBatch
+from shoal.testing import Cluster
 
 FORMATS = Path(__file__).parents[1] / "fixtures" / "formats"
 FOLDERS = sorted(path.parent for path in FORMATS.glob("*/answers.json"))
@@ -138,6 +141,22 @@ def test_an_archive_can_be_restored(
             assert client.execute_command("FT._LIST") == ([] if commit == "71b9b744" else [b"books"])
 
 
+def test_users_and_settings_are_restored_from_a_backup_and_from_the_changes(ctl: Any, tmp_path: Path) -> None:
+    archive = str(shutil.copytree(FORMATS / "9d8a5afd/archive", tmp_path / "archive"))
+    assert ctl.json("backup", "--verify", archive)["changes"]["verified"]
+    with Cluster(shards=1, replicas=0) as cluster:
+        [node] = cluster.nodes
+        restore = ("restore", archive, "--addr", node.address, "--users-and-settings", "--replace", "--yes")
+        for moment, password, value, timeout in (
+            ((), "first", b"0", b"77"),
+            (("--at", "latest"), "second", b"01", b"88"),
+        ):
+            ctl(*restore, *moment)
+            with Redis(port=node.port, username="app", password=password) as client:
+                assert client.get("a") == value
+            assert node.call("CONFIG", "GET", "timeout")[1] == timeout
+
+
 def test_an_archive_can_be_restored_from_its_store(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -160,6 +179,14 @@ def test_the_autopilots_file_declares_the_same_shape(commit: str, grace_s: int) 
         [11300, 11301],
         [11302],
     ]
+
+
+def test_a_deployed_cluster_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    shutil.copytree(FORMATS / "9d8a5afd/deployed", tmp_path / "shoal/clusters/main")
+    setup = Setup(address="192.0.2.10", metrics=True, backups=True, directives=("maxmemory 1gb",))
+    machines = tuple(Machine(f"admin@db{n}", f"192.0.2.{n}", (7000, 7001)) for n in (1, 2, 3))
+    assert record.load("main") == record.DeployedCluster("main", "secret", setup, machines, is_formed=True)
 
 
 def test_a_plan_keeps_its_voters() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 from pathlib import Path
@@ -60,16 +61,22 @@ def test_shared_users_and_directives_override_the_nodes_file(folder, ready_node,
     assert client.call("AUTH", "app", "secret") == b"OK"
 
 
+def with_new_ports(source, copy, free_port):
+    """Copies the nodes' directories, which are named by their ports. Returns each one's port and bus port."""
+    ports = {home: (free_port(), free_port()) for home in sorted(shutil.copytree(source, copy).iterdir())}
+    by_name = {home.name: new for home, new in ports.items()}
+    for home in ports:
+        text = (home / "nodes.conf").read_text()
+        text = re.sub(r":(\d+)@\d+", lambda old: ":{}@{}".format(*by_name[old[1]]), text)
+        (home / "nodes.conf").write_text(text)
+    return ports
+
+
 @folders_with("durable")
 def test_a_durable_shard_elects_a_primary_from_its_files(folder, ready_node, free_port, tmp_path):
-    homes = sorted(shutil.copytree(folder / "durable", tmp_path / "durable").iterdir())
-    ports = {home: (free_port(), free_port()) for home in homes}
+    homes = with_new_ports(folder / "durable", tmp_path / "durable", free_port)
     nodes = []
-    for home, (port, bus_port) in ports.items():
-        text = (home / "nodes.conf").read_text()
-        for other, new in ports.items():
-            text = re.sub(rf":{other.name}@\d+", ":{}@{}".format(*new), text)
-        (home / "nodes.conf").write_text(text)
+    for home, (port, bus_port) in homes.items():
         config = {**DURABLE, "dir": home, "cluster-port": bus_port}
         file = [str(home / "node.conf")] if (home / "nodes.conf.settings").exists() else []
         nodes.append(ready_node(*file, *arguments(config), port=port))
@@ -81,6 +88,59 @@ def test_a_durable_shard_elects_a_primary_from_its_files(folder, ready_node, fre
     [primary] = wait_until(writable, "a primary's write is confirmed")
     assert_answers(f"redis://127.0.0.1:{primary}", folder, "durable")
     assert all("vars shoal-register " in (home / "nodes.conf").read_text() for home in homes)
+
+
+@pytest.fixture
+def start_half_committed(ready_node, free_port, tmp_path):
+    """Starts the nodes that had these ports, or all, and returns their clients."""
+    homes = with_new_ports(FORMATS / "9d8a5afd/commit", tmp_path / "commit", free_port)
+
+    def start(*names):
+        return [
+            ready_node(
+                *arguments({"cluster-enabled": "yes", "dir": home, "cluster-port": bus_port}), port=port
+            ).connect()
+            for home, (port, bus_port) in homes.items()
+            if home.name in names or not names
+        ]
+
+    return start
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [("21252", b"prepared"), ("21255", b"prepared"), ("21254", b"remembered"), ("21257", b"remembered")],
+    ids=["part in an increment", "part in a snapshot", "mark in an increment", "mark in a base of commands"],
+)
+def test_a_node_finds_the_transaction_in_its_aof(start_half_committed, name, kind):
+    [client] = start_half_committed(name)
+    assert b"%b_transactions:1\r" % kind in client.call("INFO")
+
+
+def test_a_transaction_that_one_shard_has_run_is_finished(start_half_committed):
+    clients = start_half_committed()
+    for key in "ab":
+        wait_until(lambda key=key: b"1" in [each.call("GET", key) for each in clients], f"{key} is written")
+
+
+def test_a_node_keeps_its_mode_the_clusters_key_and_appended_settings(ready_node, free_port, tmp_path):
+    home = shutil.copytree(FORMATS / "9d8a5afd/keyed", tmp_path / "keyed")
+    config = {"cluster-enabled": "yes", "requirepass": "secret", "dir": home, "cluster-port": free_port()}
+    client = ready_node(*arguments(config)).connect()
+    assert client.call("AUTH", "secret") == b"OK"
+    assert client.call("CLUSTER", "KEY").startswith(b"7e5e9b32458f2181")
+    values = [client.call("CONFIG", "GET", name)[1] for name in ("cache", "timeout", "maxmemory-samples")]
+    assert values == [b"no", b"88", b"6"]
+    assert client.call("ACL", "USERS") == [b"app", b"default", b"ops", b"web"]
+    assert client.call("AUTH", "app", "second") == b"OK"
+    wait_until(lambda: client.call("GET", "a") == b"01", "the node serves keys")
+
+
+def test_a_later_snapshot_that_names_the_aof_does_not_stop_the_start(ready_node, tmp_path):
+    home = shutil.copytree(FORMATS / "9d8a5afd/standalone", tmp_path / "standalone")
+    for path in (home / "appendonlydir").iterdir():
+        os.utime(path, (1, 1))
+    assert ready_node("--dir", str(home), "--cache", "no").connect().call("GET", "a") == b"012"
 
 
 @folders_with("shard")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterator
+from hashlib import sha256
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -14,9 +15,11 @@ import trio
 
 from node.app.node import Node
 from node.app.run import load_data
+from node.app.wire_aof import load_aof
 from node.cluster.nodes_file import NodesFile
 from node.config import table as directives
 from node.config.config import Config
+from node.shared_settings.saved import SavedSettings
 
 FORMATS = Path(__file__).parents[1] / "fixtures" / "formats"
 FOLDERS = sorted(path.parent for path in FORMATS.glob("*/answers.json"))
@@ -81,6 +84,26 @@ def test_nodes_know_their_cluster(folder: Path) -> None:
     file.close(state)
     after = path.read_text().splitlines()
     assert sorted(map(_lasting, after)) == sorted(map(_lasting, before))
+
+
+def _config_in(name: str, tmp_path: Path) -> Config:
+    config = Config()
+    config.store(directives.DIR, str(shutil.copytree(FORMATS / name, tmp_path / "files")))
+    return config
+
+
+def test_the_aof_of_a_killed_primary_has_its_replication_offset(tmp_path: Path) -> None:
+    """The last mark says 154, and a command of 30 bytes follows it."""
+    node = Node(_config_in("9d8a5afd/standalone", tmp_path))
+    replay = trio.run(load_aof, node)
+    node.aof.close()
+    assert replay is not None
+    assert replay.end_position == (b"745f88ab5b83ac386abe3d388ea666d9e8b2e8e8", 184)
+
+
+def test_a_node_remembers_that_members_must_prove_the_key(tmp_path: Path) -> None:
+    saved = SavedSettings(_config_in("9d8a5afd/keyed", tmp_path))
+    assert (saved.requires_proofs, saved.ways_in) == (True, [sha256(b"secret").hexdigest()])
 
 
 def _lasting(line: str) -> list[str]:
