@@ -37,7 +37,7 @@ class Sampler:
         times: bool = False,
         needs_info: bool = True,
     ) -> None:
-        self._fleet = Fleet(
+        self.fleet = Fleet(
             credentials, timeout_s=max(0.2, min(PATIENCE_S, interval_s)), needs_info=needs_info
         )
         self._pin = Pin()
@@ -66,6 +66,10 @@ class Sampler:
         # All members become seeds, so that any one that is still up next time leads to the others.
         members = [member.address for member in snapshot.members if member.address]
         self._seeds = {*pinned(members, self._pin)} | self._seeds
+        if (
+            self._last is not None and snapshot.slot_owners
+        ):  # a removed node, answering alone, knows no others
+            self._seeds -= {member.address for member in self._last.snapshot.members} - {*members}
         moving = await self._moving(snapshot)
         migrations = await self._migrations(snapshot)
         times = await self._times(snapshot) if self._asks_times else {}
@@ -73,13 +77,13 @@ class Sampler:
         return self._last
 
     async def aclose(self) -> None:
-        await self._fleet.__aexit__(None, None, None)
+        await self.fleet.__aexit__(None, None, None)
 
     async def _snapshot(self) -> ClusterSnapshot:
         if self._last is not None:
-            return await gather(self._fleet, self._seeds, with_outsiders=True)
+            return await gather(self.fleet, self._seeds, with_outsiders=True)
         # A failure of the first poll ends the verb, so the usual timeout applies, however short the interval.
-        async with Fleet(self._fleet.credentials, needs_info=self._fleet.needs_info) as fleet:
+        async with Fleet(self.fleet.credentials, needs_info=self.fleet.needs_info) as fleet:
             return await gather(fleet, self._seeds, patience_s=PATIENCE_S, with_outsiders=True)
 
     async def _moving(self, snapshot: ClusterSnapshot) -> tuple[OpenMove, ...]:
@@ -100,7 +104,7 @@ class Sampler:
         if member is None or member.view is None or len(slots) > COUNTED_SLOTS:
             return None
         try:
-            counts = await count_keys_in(self._fleet, member.view.address, SlotSet(slots))
+            counts = await count_keys_in(self.fleet, member.view.address, SlotSet(slots))
         except LinkError:
             return None
         return sum(counts.values()) if counts is not None else None
@@ -113,7 +117,7 @@ class Sampler:
             if member.view is None or not self._knows_migrations.get(member.node_id, True):
                 return
             try:
-                [reply] = await self._fleet.pipeline(member.view.address, [("CLUSTER", "GETSLOTMIGRATIONS")])
+                [reply] = await self.fleet.pipeline(member.view.address, [("CLUSTER", "GETSLOTMIGRATIONS")])
             except LinkError:
                 return
             jobs = parse_migrations(reply)
@@ -131,7 +135,7 @@ class Sampler:
 
         async def one(view: NodeView) -> None:
             try:
-                [reply] = await self._fleet.pipeline(view.address, [("LATENCY", "HISTOGRAM")])
+                [reply] = await self.fleet.pipeline(view.address, [("LATENCY", "HISTOGRAM")])
             except LinkError:
                 return
             if (calls := parse_times(reply)) is not None:
