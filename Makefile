@@ -179,7 +179,7 @@ arm: $(VENV)/installed-for-tests
 
 # Tests beside these servers are skipped where they are not installed. Versions: those that were tried.
 PEERS := build/peers
-peers: $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/kubernetes $(PEERS)/actionlint
+peers: $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/compose $(PEERS)/kubernetes $(PEERS)/actionlint $(PEERS)/geckodriver
 
 $(PEERS)/redis-8: PACKAGE = redis-server=8.8
 $(PEERS)/valkey-9: PACKAGE = valkey-server=9.1
@@ -188,7 +188,8 @@ $(PEERS)/compose: PACKAGE = docker-compose=5.5
 $(PEERS)/compose-2: PACKAGE = docker-compose=2.40.1
 $(PEERS)/kubernetes: PACKAGE = kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4.2 etcd=3.4
 $(PEERS)/actionlint: PACKAGE = actionlint=1.7.12 shellcheck=0.11
-$(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/kvrocks $(PEERS)/compose $(PEERS)/compose-2 $(PEERS)/kubernetes $(PEERS)/actionlint:
+$(PEERS)/geckodriver: PACKAGE = geckodriver=0.37
+$(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/kvrocks $(PEERS)/compose $(PEERS)/compose-2 $(PEERS)/kubernetes $(PEERS)/actionlint $(PEERS)/geckodriver:
 	@command -v micromamba > /dev/null || { echo "micromamba is not installed (https://mamba.readthedocs.io)"; exit 1; }
 	@echo "Fetching $(PACKAGE) ..."
 	@micromamba create --yes --quiet --prefix $@ --channel conda-forge $(PACKAGE)

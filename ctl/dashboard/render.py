@@ -6,11 +6,16 @@ each inspection, and `failovers` when a new failover is known. Wall-clock times 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
 
+from ctl.audit.plan import AuditedChange
+from ctl.audit.render import document as audit_document
 from ctl.core.plan.proxy import proxy_urls
 from ctl.core.render import json_output
 from ctl.core.render.json_output import Json
+from ctl.core.render.program_name import REMEDY, for_this_cluster, option_for
 from ctl.dashboard.plan.change_progress import ChangeProgress
 from ctl.dashboard.plan.failovers import FailoverTimeline
 from ctl.dashboard.plan.hot_spots import BusySlot, slow_log
@@ -19,13 +24,13 @@ from ctl.doctor.plan.checklist import diagnose
 from ctl.doctor.plan.facts import Examination
 from ctl.health.plan.check import PASSING, check, lasting
 from ctl.health.plan.findings.finding import Finding
-from ctl.health.plan.findings.stopped import suggest_start
+from ctl.health.plan.findings.stopped import NOT_RUNNING
 from ctl.hot_keys.plan import CostlyKey
 from ctl.hot_keys.render import key_document
 from ctl.memory.plan import MemoryScan, ScannedKey
 from ctl.memory.render import prefix_label, sample_document
-from ctl.snapshot import Address, ClusterSnapshot, Member
-from ctl.text import json_text, one_line
+from ctl.snapshot import ClusterSnapshot, Member
+from ctl.text import json_text, one_line, quoted, without_urls
 from ctl.watch.plan.events import ClusterEvent, Sample
 from ctl.watch.plan.metrics import NodeMetrics
 from ctl.watch.render import document
@@ -33,6 +38,7 @@ from ctl.watch.render import document
 CHARTED = ("ops_per_s", "p50_us", "p99_us", "memory_bytes", "hit_percent", "evicted_per_s")
 
 SLOT_LOAD = "cluster-slot-stats-enabled"
+AUDIT_SHOWN = 100
 
 
 def event(name: str, document: Json) -> bytes:
@@ -41,7 +47,6 @@ def event(name: str, document: Json) -> bytes:
 
 
 def start(
-    interval_s: float,
     allow_changes: bool,
     happened: Iterable[tuple[float, ClusterEvent]],
     history: Sequence[tuple[float, Mapping[str, NodeMetrics]]],
@@ -59,7 +64,7 @@ def start(
         for node_id in nodes
     }
     return {
-        "interval_s": interval_s,
+        "selection": option_for("status"),
         "allow_changes": allow_changes,
         "events": [_happening(at_s, each) for at_s, each in happened],
         "at_s": [at_s for at_s, _ in history],
@@ -74,22 +79,13 @@ def look(
     figures: Mapping[str, NodeMetrics],
     under_way: Sequence[ChangeProgress],
     trouble: str,
-    startable: Collection[Address],
+    findings: Sequence[Finding],
 ) -> dict[str, Json]:
-    """The document of `ctl cluster watch --json`, extended. `trouble` is a problem with the journals, and
-    `startable` are the nodes of a local cluster.
-    """
-    lacks_info = not all(view.info for view in now.snapshot.views)
-    if now.silent:
-        action = "ctl cluster start" if startable else ""
-        findings = [Finding("error", "unreachable", f"no node answers: {now.silent}", "", action=action)]
-    elif lacks_info:  # voters and replication are unknown, so findings could be wrong
-        findings = []
-    else:
-        findings = suggest_start(lasting(now.snapshot, now.known), now.snapshot, startable)
+    """The document of `ctl cluster watch --json`, extended. `trouble` is a problem with the journals."""
     return {
         **document(before, now, happened),
-        "findings": [json_output.finding(each) for each in findings],
+        "findings": [_finding(each) for each in findings],
+        "in_sync": {member.node_id: _is_in_sync(now.snapshot, member) for member in now.snapshot.members},
         "at_s": now.at_s,
         "happened": [_happening(now.at_s, each) for each in happened],
         "figures": {
@@ -97,9 +93,31 @@ def look(
             for node_id, each in figures.items()
         },
         "changes": [_under_way(each) for each in under_way],
-        "lacks_info": lacks_info,
+        "lacks_info": _lacks_info(now.snapshot),
         "trouble": trouble or None,
     }
+
+
+def poll_findings(now: Sample, *, can_start: bool) -> list[Finding]:
+    """`can_start`: ctl has started the cluster's nodes."""
+    if not now.silent:  # without INFO, voters and replication are unknown, so findings could be wrong
+        return [] if _lacks_info(now.snapshot) else lasting(now.snapshot, now.known)
+    action = "ctl cluster start" if can_start and NOT_RUNNING in now.silent else ""
+    if "NOAUTH" in now.silent or "WRONGPASS" in now.silent:
+        action = "The password has changed. Start the dashboard again with the new one."
+    return [Finding("error", "unreachable", f"no node answers: {now.silent}", "", action=action)]
+
+
+def plan(args: Sequence[str], document: Mapping[str, Any]) -> dict[str, Json]:
+    """What a dry run printed, and the command that makes the same change."""
+    verb, *rest = (quoted(without_urls(arg)) for arg in args)
+    return {**printed(document), "command": " ".join([f"ctl cluster {verb}{option_for(verb)}", *rest])}
+
+
+def printed(document: Mapping[str, Any]) -> dict[str, Json]:
+    """What another ctl printed. Its environment selected the cluster, so the commands in it select none."""
+    lists = {name: [*map(for_this_cluster, document.get(name, ()))] for name in ("risks", "notes")}
+    return {**document, **lists, "hint": for_this_cluster(document.get("hint") or "")}
 
 
 def connect(snapshot: ClusterSnapshot, *, tls: bool) -> dict[str, Json]:
@@ -112,7 +130,8 @@ def connect(snapshot: ClusterSnapshot, *, tls: bool) -> dict[str, Json]:
 def closer(
     examination: Examination,
     busiest: Sequence[BusySlot],
-    costliest: Sequence[CostlyKey] = (),
+    costliest: Sequence[CostlyKey],
+    audit: tuple[Sequence[AuditedChange], Mapping[str, str]],
     *,
     moving: bool,
     links: bool = False,
@@ -140,7 +159,8 @@ def closer(
     ]
     inspection, primaries, scan = examination.inspection, examination.snapshot.primaries, examination.scan
     return {
-        "findings": [{**json_output.finding(finding), "advice": is_advice} for finding, is_advice in listed],
+        "findings": [{**_finding(finding), "advice": is_advice} for finding, is_advice in listed],
+        "audit": audit_document(audit[0][-AUDIT_SHOWN:], audit[1]),
         "zones": {member.node_id: inspection.zone_of(member) for member in examination.snapshot.members},
         **sample_document(scan),
         "slot_load": next(filter(None, (examination.directive(m, SLOT_LOAD) for m in primaries)), None),
@@ -191,6 +211,24 @@ def failovers(takeovers: Iterable[FailoverTimeline]) -> list[Json]:
         }
         for each in takeovers
     ]
+
+
+def _lacks_info(snapshot: ClusterSnapshot) -> bool:
+    return not all(view.info for view in snapshot.views)
+
+
+def _is_in_sync(snapshot: ClusterSnapshot, member: Member) -> bool | None:
+    """The primary knows best: a replica that is cut off has an old record. None without a record."""
+    primary = snapshot.member(member.line.primary_id or member.node_id)
+    if primary and primary.view and primary.view.in_sync_ids:
+        return member.node_id in primary.view.in_sync_ids
+    return member.view.is_in_sync if member.view else None
+
+
+def _finding(found: Finding) -> dict[str, Json]:
+    """Its commands select the cluster as the dashboard's command line does."""
+    action = for_this_cluster(REMEDY + found.action).removeprefix(REMEDY)
+    return json_output.finding(replace(found, action=action, explanation=for_this_cluster(found.explanation)))
 
 
 def _happening(at_s: float, each: ClusterEvent) -> dict[str, Json]:

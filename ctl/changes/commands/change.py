@@ -146,11 +146,14 @@ def change_options[Decorated: Callable[..., object]](function: Decorated) -> Dec
     return plan_options(run_options(function))
 
 
+def dry_run_option[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
+    return click.option("--dry-run", is_flag=True, help="Show what would be done.")(function)
+
+
 def stage_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:
     """For a verb of several changes, which has no plan to save."""
-    dry = click.option("--dry-run", is_flag=True, help="Show what would be done.")
     timeout = timeout_option("Time for each step, except moving slots.")
-    return dry(timeout(target_options(yes_option(json_option(function)))))
+    return dry_run_option(timeout(target_options(yes_option(json_option(function)))))
 
 
 def plan_options[Decorated: Callable[..., object]](function: Decorated) -> Decorated:

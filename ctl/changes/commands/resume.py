@@ -10,10 +10,12 @@ import click
 from ctl.changes.commands.change import (
     ChangeOptions,
     accept_data_option,
+    dry_run_option,
     journal_option,
     run_and_report,
     run_options,
 )
+from ctl.changes.commands.stages import agree
 from ctl.changes.commands.unfinished import (
     find_unfinished,
     nothing_unfinished,
@@ -21,8 +23,9 @@ from ctl.changes.commands.unfinished import (
     with_journal_passwords,
 )
 from ctl.changes.execute.change import resume
-from ctl.changes.plan.change import Change, Configure
-from ctl.changes.render.change import print_plan
+from ctl.changes.plan.change import Change, Configure, Move, Step
+from ctl.changes.plan.step_titles import step_title
+from ctl.changes.render.change import cost, print_plan
 from ctl.core.commands.common import Decorated, Verb, confirm, maxmemory_option
 from ctl.core.render.console import stderr
 from ctl.errors import UsageError
@@ -34,6 +37,7 @@ def no_rewrite_option(function: Decorated) -> Decorated:
 
 
 @click.command("resume", cls=Verb, example="ctl cluster resume")
+@dry_run_option
 @no_rewrite_option
 @journal_option
 @maxmemory_option
@@ -58,14 +62,28 @@ def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
     found = replace(found, change=replace(found.change, risks=(*found.change.risks, *risks)))
     if no_rewrite:
         found = replace(found, change=_without_rewrites(found.change))
+    if opts.dry_run:
+        left = [step for number, step in enumerate(found.change.steps) if number not in found.done]
+        show_remaining(opts, "finish", found.change, left)
+        return
     if not opts.as_json:
         print_plan(stderr(), found.change)
     if risks:
         try:
             confirm("Go on?", yes=opts.yes, as_json=opts.as_json)
-        except UsageError as error:  # JSON and the dashboard have shown no plan
+        except UsageError as error:  # JSON has shown no plan
             raise UsageError(risks[0], "To go on anyway, run `ctl cluster resume --yes`.") from error
     run_and_report(opts, lambda on_event: resume(opts.location, found, on_event))
+
+
+def show_remaining(opts: ChangeOptions, action: str, change: Change, steps: list[Step]) -> None:
+    """Shows the steps to finish or to undo. A move may be partly done, so its cost is an upper bound."""
+    lines = [
+        f"{action}: {step_title(step, change.roster)}"
+        + (f" (at most {cost(step.keys, step.size_bytes)})" if isinstance(step, Move) and step.keys else "")
+        for step in steps
+    ]
+    agree(f"{action}: {change.title}", lines, change.risks, dry_run=True, yes=False, as_json=opts.as_json)
 
 
 def _without_rewrites(change: Change) -> Change:

@@ -10,10 +10,12 @@ import click
 from ctl.changes.commands.change import (
     ChangeOptions,
     accept_data_option,
+    dry_run_option,
     journal_option,
     run_and_report,
     run_options,
 )
+from ctl.changes.commands.resume import show_remaining
 from ctl.changes.commands.unfinished import (
     find_unfinished,
     nothing_unfinished,
@@ -21,6 +23,7 @@ from ctl.changes.commands.unfinished import (
     with_journal_passwords,
 )
 from ctl.changes.execute.change import rollback
+from ctl.changes.plan.change import undo_of
 from ctl.changes.render.change import print_plan
 from ctl.core.commands.common import Verb, confirm, maxmemory_option
 from ctl.core.render.console import stderr
@@ -28,31 +31,35 @@ from ctl.errors import UsageError
 
 
 @click.command("rollback", cls=Verb, example="ctl cluster rollback")
-@click.option("--unless-evicting", is_flag=True, hidden=True)  # for the dashboard, which cannot ask
+@dry_run_option
 @journal_option
 @maxmemory_option
 @accept_data_option
 @run_options
-def command(unless_evicting: bool, **options: Any) -> None:
+def command(**options: Any) -> None:
     """Undo an interrupted change.
 
     Steps are undone in reverse order. A slot that is only partly moved is finished first, so that no key is
     ever unavailable. A removed node cannot be brought back; use resume then.
     """
-    undo(with_journal_passwords(ChangeOptions.of(options)), unless_evicting=unless_evicting)
+    undo(with_journal_passwords(ChangeOptions.of(options)))
 
 
-def undo(opts: ChangeOptions, *, unless_evicting: bool = False) -> None:
+def undo(opts: ChangeOptions) -> None:
     """Implements `rollback` for both clusters and sentinels. Raises CtlError."""
     found = find_unfinished(opts)
     if found is None:
         nothing_unfinished(opts)
         return
     risks = [f"After the rollback, {each}" for each in outgrown_limits(opts, found.change, backward=True)]
-    if risks and (unless_evicting or (opts.as_json and not opts.yes)):
+    if risks and opts.as_json and not (opts.yes or opts.dry_run):
         raise UsageError(risks[0], "To go on anyway, run `ctl cluster rollback --yes`.")
     if found.change.verb == "set-config":  # the plan's own risks are those of the new values
         found = replace(found, change=replace(found.change, risks=tuple(risks)))
+    if opts.dry_run:
+        begun = [found.change.steps[number] for number in sorted(found.begun, reverse=True)]
+        show_remaining(opts, "undo", found.change, [step for step in begun if undo_of(step)])
+        return
     if not opts.as_json:
         print_plan(stderr(), found.change)
     confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from ctl.changes.commands.change import ChangeOptions, Planner, planned
 from ctl.changes.execute.change import require_lockable, run_change
-from ctl.core.commands.common import confirm, run
+from ctl.core.commands.common import ClusterTarget, confirm, run
 from ctl.core.render import json_output
 from ctl.core.render.cluster import print_status
 from ctl.core.render.console import say, stdout
@@ -54,12 +54,14 @@ def run_stages(opts: ChangeOptions, stages: Sequence[Stage]) -> list[str]:
 
 def refreshed(opts: ChangeOptions) -> ChangeOptions:
     """With the nodes that have been started since."""
-    where = opts.where
+    return replace(opts, where=reloaded(opts.where))
+
+
+def reloaded(where: ClusterTarget) -> ClusterTarget:
+    """With the cluster's record as it is now. Raises CtlError."""
     if where.deployed is not None:
-        where = replace(where, deployed=where.deployed.current())
-    elif where.local is not None:
-        where = replace(where, local=load(where.local.directory))
-    return replace(opts, where=where)
+        return replace(where, deployed=where.deployed.current())
+    return replace(where, local=where.local and load(where.local.directory))
 
 
 def report(opts: ChangeOptions, title: str, notes: Sequence[str]) -> None:

@@ -12,6 +12,8 @@ ADDRESSES = "ctl.addresses"
 """The context's key for the addresses that follow a verb."""
 DEPLOYED = "ctl.deployed"
 """Its key for the value of --cluster."""
+REMEDY = "  → "
+"""What precedes a finding's remedy."""
 _PROGRAM = re.compile(
     r"^ctl(?=: )|(?<![\w/.-])ctl(?= (?:cluster|sentinel|shell|drill|simulate|node|completion)\b)"
 )
@@ -45,15 +47,16 @@ def edits(text: str) -> list[Edit]:
 
 
 def _selections(text: str) -> list[Edit]:
-    remedies = _REMEDY.finditer(text) if text.startswith("  → ") else ()
+    remedies = _REMEDY.finditer(text) if text.startswith(REMEDY) else ()
     return [
         (found.end(), found.end(), option)
         for found in sorted((*_COMMAND.finditer(text), *remedies), key=lambda found: found.end())
-        if not _SELECTS.search(found[2]) and (option := _option_for(found[1]))
+        if not _SELECTS.search(found[2]) and (option := option_for(found[1]))
     ]
 
 
-def _option_for(verb: str) -> str:
+def option_for(verb: str) -> str:
+    """The option with which the user selected the cluster, after a space; empty if there is none."""
     ctx = click.get_current_context(silent=True)
     if ctx is None:
         return ""

@@ -33,10 +33,11 @@ from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.connect.tls import tls_server
 from ctl.core.plan.clusters import clusters_in
 from ctl.core.render.console import say
+from ctl.dashboard.commands.current_target import CurrentTarget
 from ctl.dashboard.commands.key_routes import BODY_MAX, KeyRoutes
 from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import USER, AccessControl, is_this_machine
-from ctl.dashboard.execute.changes import ChangeLauncher, environment_of
+from ctl.dashboard.execute.changes import ChangeLauncher, Plan, environment_of
 from ctl.dashboard.execute.details import DetailsCollector
 from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.errors import CtlError, UsageError
@@ -145,11 +146,10 @@ class Dashboard:
 
     async def run(self) -> None:
         """Runs until cancelled. Raises CtlError if no node answers or the port is in use."""
-        where = self.where
+        where, current = self.where, CurrentTarget(self.where)
         sampler = Sampler(
             where.credentials, where.seeds, interval_s=self.interval_s, times=True, needs_info=False
         )
-        key_fleet = partial(Fleet, where.credentials, needs_info=False)
         with TemporaryDirectory(prefix="shoal-dashboard-") as directory:
             async with (
                 where.fleet() as fleet,
@@ -158,21 +158,26 @@ class Dashboard:
                 trio.open_nursery() as nursery,
             ):
                 observer = ClusterObserver(
-                    sampler.sample,
-                    DetailsCollector(fleet).look,
-                    partial(read_status, status_fleet),
+                    current.logged_in(sampler.fleet, sampler.sample),
+                    current.logged_in(fleet, DetailsCollector(fleet).look),
+                    current.logged_in(status_fleet, partial(read_status, status_fleet)),
                     where.local,
                     self.interval_s,
                 )
                 await observer.first()
                 access = AccessControl(self.password, self.tls is not None)
-                environment = partial(self._environment, observer)
-                changer = (
-                    ChangeLauncher(environment, nursery, Path(directory)) if self.allow_changes else None
+                changer = self._launcher(current, observer, nursery, Path(directory))
+                keys = KeyRoutes(
+                    lambda: Fleet(current.get().credentials, needs_info=False),
+                    lambda: observer.look.now.snapshot,
                 )
-                keys = KeyRoutes(key_fleet, lambda: observer.look.now.snapshot) if self.show_values else None
                 site = DashboardRoutes(
-                    access, observer, changer, self.interval_s, keys, nodes_use_tls=fleet.secure
+                    access,
+                    observer,
+                    current.get,
+                    changer if self.allow_changes else None,
+                    self.interval_s,
+                    keys if self.show_values else None,
                 )
                 listeners = await _listen(self.host, self.port)
                 nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls, body_max=BODY_MAX))
@@ -182,11 +187,22 @@ class Dashboard:
                 if self.browser and has_screen():
                     await trio.to_thread.run_sync(webbrowser.open, f"{root}/{access.once}")
 
-    def _environment(self, observer: ClusterObserver) -> dict[str, str]:
-        """Names the members that the page shows: the nodes of --addr may have left the cluster."""
-        shown = observer.look.now.snapshot
-        views = [view for each in clusters_in(shown) for view in each.views] or shown.views
-        return environment_of(self.where.credentials, [view.address for view in views], self.where.local)
+    def _launcher(
+        self, current: CurrentTarget, observer: ClusterObserver, nursery: trio.Nursery, directory: Path
+    ) -> ChangeLauncher:
+        def environment() -> dict[str, str]:
+            """Names the members that the page shows: the nodes of --addr may have left the cluster."""
+            where, shown = current.get(), observer.look.now.snapshot
+            views = [view for each in clusters_in(shown) for view in each.views] or shown.views
+            return environment_of(where.credentials, [view.address for view in views], where.local)
+
+        def on_done(plan: Plan) -> None:
+            if plan.values.get("name", "").lower() == "requirepass":
+                current.use_password(None, plan.values.get("value"))
+            observer.inspect_soon()
+
+        selection = [f"--cluster={self.where.deployed.name}"] if self.where.deployed else []
+        return ChangeLauncher(environment, nursery, directory, selection, on_done)
 
     def _root(self, port: int) -> str:
         host = socket.gethostname() if self.host in ("0.0.0.0", "::") else self.host

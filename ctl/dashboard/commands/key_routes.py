@@ -13,6 +13,7 @@ from dataclasses import asdict
 
 from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors
 from ctl.core.render.json_output import Json
+from ctl.core.render.program_name import option_for
 from ctl.dashboard.execute.keys import edits
 from ctl.dashboard.execute.keys.scan import KeyScan
 from ctl.dashboard.execute.keys.series import read_plot
@@ -77,14 +78,14 @@ class KeyRoutes:
         )
         commands = await edits.prepare(key, edit)
         self._number, self._planned = self._number + 1, edit
-        return {"number": str(self._number), "command": command_line(edit.db, commands)}
+        return {"number": str(self._number), "command": command_line(edit.db, commands, option_for("shell"))}
 
     async def _run(self, number: str) -> Json:
         if self._planned is None or number != str(self._number):
             raise CtlError("this plan is not the latest", "Make the plan again.")
         edit, self._planned = self._planned, None
         async with self._session(edit.db) as session:
-            await edits.apply(RoutedKey(session, edit.key), edit)
+            await edits.apply(RoutedKey(session, edit.key), edit, option_for("shell"))
         return {"done": True}
 
 

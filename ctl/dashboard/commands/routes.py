@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncGenerator
+import time
+from collections.abc import AsyncGenerator, Callable, Sequence
 from importlib.resources import files
 
 from ctl.changes.render.autopilot_status import autopilot_fields
+from ctl.core.commands.common import ClusterTarget
 from ctl.core.render.json_output import Json
+from ctl.core.render.program_name import for_this_cluster
 from ctl.dashboard import render as dashboard
 from ctl.dashboard.commands.key_routes import EDITS, READS, KeyRoutes
 from ctl.dashboard.execute.access import HEADERS, AccessControl, text
@@ -16,6 +19,7 @@ from ctl.dashboard.execute.observer import ClusterObserver
 from ctl.dashboard.render import event
 from ctl.errors import CtlError, UsageError
 from ctl.text import json_text
+from ctl.watch.plan.events import ClusterEvent
 from node.base.http_server import BODY_MAX, Reply, Request
 
 KINDS = {
@@ -40,17 +44,16 @@ class DashboardRoutes:
         self,
         access: AccessControl,
         observer: ClusterObserver,
+        where: Callable[[], ClusterTarget],
         changer: ChangeLauncher | None,
         interval_s: float,
         keys: KeyRoutes | None = None,
-        *,
-        nodes_use_tls: bool = False,
     ) -> None:
         self._access = access
         self._observer = observer
         self._changer = changer
         self._keys = keys
-        self._nodes_use_tls = nodes_use_tls
+        self._where = where
         self._interval_s = interval_s
         self._files = {
             each.name: Reply(200, KINDS[each.name.rpartition(".")[2]], each.read_bytes(), HEADERS)
@@ -77,19 +80,24 @@ class DashboardRoutes:
         observer = self._observer
         look, closer, takeovers = observer.look, None, None
         allowed, show_values = self._changer is not None, self._keys is not None
-        start = dashboard.start(self._interval_s, allowed, observer.events, observer.figures)
+        start = dashboard.start(allowed, observer.events, observer.figures)
         yield event("start", {**start, "show_values": show_values})
+        happened: Sequence[ClusterEvent] = ()  # those of the first look are in `start`
         while True:
+            where, snapshot = self._where(), look.now.snapshot
+            findings = dashboard.poll_findings(look.now, can_start=bool(where.own))
             seen = dashboard.look(
                 look.before,
                 look.now,
-                look.happened,
+                happened,
                 look.figures,
                 look.under_way,
                 look.trouble,
-                observer.startable,
+                where.remedied(findings, snapshot),
             )
-            seen["connect"] = dashboard.connect(look.now.snapshot, tls=self._nodes_use_tls)
+            seen["age_s"] = time.monotonic() - look.answered_s
+            seen["period_s"] = max(self._interval_s, look.now.period_s)
+            seen["connect"] = dashboard.connect(snapshot, tls=where.credentials.tls is not None)
             yield event("look", {**seen, **autopilot_fields(observer.autopilot), "doing": self._doing()})
             if observer.closer is not None and observer.closer is not closer:
                 closer = observer.closer
@@ -97,14 +105,16 @@ class DashboardRoutes:
                     closer.examination,
                     closer.busiest,
                     closer.costliest,
+                    closer.audit,
                     moving=closer.moving,
                     links=show_values,
                 )
-                yield event("closer", document)
+                yield event("closer", {**document, "age_s": time.monotonic() - closer.clock_s})
             if observer.takeovers is not takeovers:
                 takeovers = observer.takeovers
                 yield event("failovers", dashboard.failovers(takeovers))
             look = await observer.after(look.number)
+            happened = look.happened
 
     async def _browse(self, what: str, body: bytes) -> Reply:
         if self._keys is None:
@@ -129,19 +139,16 @@ class DashboardRoutes:
                 case "plan":
                     verb, values = _wish(body)
                     shown = self._observer.look.now.snapshot.identities
-                    number, planned = await changer.plan(verb, values)
+                    planned = await changer.plan(verb, values)
                     seats = planned.document.get("roster")
                     if seats and shown.isdisjoint(seat["node"] for seat in seats):
                         raise CtlError("another cluster answers than the one that this page shows")
+                    document = dashboard.plan(planned.args, planned.document)
                     return _json_reply(
-                        200, {"number": number, "command": planned.command, **planned.document}
+                        200, {**document, "number": planned.number if planned.can_run else None}
                     )
                 case "run":
                     changer.run(_number(body))
-                case "resume":
-                    changer.resume(_journal(body))
-                case "rollback":
-                    changer.rollback(_journal(body))
                 case "stop":
                     changer.stop()
                 case _:
@@ -155,10 +162,11 @@ class DashboardRoutes:
         changer = self._changer
         if changer is None:
             return None
-        document: Json = None
-        if ended := changer.outcome:
-            document = {"command": ended.command, "status": ended.status, **ended.document}
-        return {"running": changer.running, "stopping": changer.stopping, "outcome": document}
+        return {
+            "running": changer.running.document["title"] if changer.running else None,
+            "stopping": changer.stopping,
+            "outcome": changer.outcome and dashboard.printed(changer.outcome),
+        }
 
 
 def _json_reply(status: int, document: Json) -> Reply:
@@ -166,7 +174,7 @@ def _json_reply(status: int, document: Json) -> Reply:
 
 
 def _error_reply(error: CtlError) -> Reply:
-    return _json_reply(409, {"error": error.text, "hint": error.hint or None})
+    return _json_reply(409, {"error": error.text, "hint": for_this_cluster(error.hint) or None})
 
 
 def _wish(body: bytes) -> tuple[str, dict[str, str]]:
@@ -184,16 +192,6 @@ def _number(body: bytes) -> int:
         case {"number": int(number)}:
             return number
     raise UsageError("the request names no plan")
-
-
-def _journal(body: bytes) -> str | None:
-    """Parses `{"journal": …}`; None without that field. Raises UsageError if it is no name."""
-    match _parsed(body):
-        case {"journal": str(name)} if name.isprintable():
-            return name
-        case {"journal": _}:
-            raise UsageError("the request names no change")
-    return None
 
 
 def _parsed(body: bytes) -> object:

@@ -14,6 +14,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 from typing import Any, Literal
 
@@ -24,30 +25,40 @@ from ctl.core.execute.connect.fleet import Credentials
 from ctl.errors import CtlError, UsageError
 from ctl.local.execute.cluster import LocalCluster
 from ctl.snapshot import Address
-from ctl.text import quoted, without_urls
 
 CTL = (sys.executable, "-P", "-m", "ctl.cli", "cluster")
 PLAN = "plan.json"
 READ_AT_ONCE = 64 * 1024
 
-Form = Literal["option", "flag", "argument"]
+Form = Literal["option", "flag", "argument", "arguments", "value"]
 VERBS: Mapping[str, Mapping[str, Form]] = {
     "reshard": {"from": "option", "to": "option", "slots": "option", "slot": "option"},
     "rebalance": {"by": "option", "use-empty": "flag"},
     "add-node": {"address": "argument", "replica": "flag", "replica-of": "option"},
     "remove-node": {"node": "argument"},
-    "set-config": {"name": "argument", "value": "argument"},
+    "add-shard": {"places": "arguments"},
+    "remove-shard": {"node": "argument"},
+    "failover": {"node": "argument"},
+    "set-config": {"name": "argument", "value": "value"},
+    "resume": {"journal": "option"},
+    "rollback": {"journal": "option"},
 }
-"""The parameters of each verb, in order: `--name=VALUE`, `--name`, or a positional argument."""
+"""The parameters of each verb, in order: `--name=VALUE`, `--name`, one positional argument, several that are
+separated by spaces, or one that may be empty."""
+UNSAVED = ("add-shard", "failover", "resume", "rollback")
+"""These verbs cannot save a plan for `apply`. They run only if a second dry run shows the same plan."""
+OUTDATED = {"error": "the cluster has changed since the plan was made", "hint": "Make the plan again."}
 
 
 @dataclass(frozen=True, slots=True)
-class CommandResult:
-    """How the last command ended. `document` is what it printed with --json."""
+class Plan:
+    """A dry run. `document` is what it printed with --json."""
 
-    command: str
-    status: int
+    number: int
+    args: Sequence[str]
+    values: Mapping[str, str]
     document: Mapping[str, Any]
+    can_run: bool
 
 
 def args_of(verb: str, values: Mapping[str, str]) -> tuple[list[str], str]:
@@ -59,15 +70,18 @@ def args_of(verb: str, values: Mapping[str, str]) -> tuple[list[str], str]:
         raise UsageError(f"the page cannot run {verb!r}")
     if strange := values.keys() - forms.keys():
         raise UsageError(f"the page cannot pass {', '.join(sorted(strange))} to {verb}")
-    given = [(name, form, values[name]) for name, form in forms.items() if values.get(name)]
-    options = [
-        f"--{name}" if form == "flag" else f"--{name}={value}"
-        for name, form, value in given
-        if form != "argument"
-    ]
-    arguments = [value for _, form, value in given if form == "argument"]
+    options: list[str] = []
+    arguments: list[str] = []
+    for name, form in forms.items():
+        value = values.get(name, "")
+        if form == "arguments":
+            arguments += value.split()
+        elif form == "value" or (value and form == "argument"):
+            arguments.append(value)
+        elif value:
+            options.append(f"--{name}" if form == "flag" else f"--{name}={value}")
     match arguments:
-        case [name, secret] if name.lower() in SECRETS:
+        case [name, secret] if secret and name.lower() in SECRETS:
             return [verb, "--stdin", "--", name], secret
     return [verb, *options, *(["--", *arguments] if arguments else [])], ""
 
@@ -94,91 +108,91 @@ def environment_of(
     return {**others, **{name: value for name, value in ours.items() if value}}
 
 
-def _journal_option(name: str | None) -> list[str]:
-    return [] if name is None else [f"--journal={name}"]
-
-
 class ChangeLauncher:
-    """Runs one command at a time. `running` is the verb in progress, `stopping` says that it was asked to
-    stop, and `outcome` is how the last one ended.
+    """Runs only the latest plan, and only once. `running` is the plan in progress, `stopping` says that it
+    was asked to stop, and `outcome` is what the last one printed, with its `number` and `title`.
     """
 
     def __init__(
-        self, environment: Callable[[], Mapping[str, str]], nursery: trio.Nursery, directory: Path
+        self,
+        environment: Callable[[], Mapping[str, str]],
+        nursery: trio.Nursery,
+        directory: Path,
+        selection: Sequence[str] = (),
+        on_done: Callable[[Plan], None] = lambda _: None,
     ) -> None:
-        """`directory` is a private directory for the plan file."""
+        """`directory` is a private directory for the plan file. `selection` has the options that select the
+        cluster where the environment cannot.
+        """
         self._environment = environment
         self._nursery = nursery
-        self._plan = directory / PLAN
+        self._file = directory / PLAN
+        self._selection = selection
+        self._on_done = on_done
         self._process: trio.Process | None = None
         self._planning = trio.Lock()
-        self._planned = 0
-        self.running: str | None = None
+        self._numbers = count(1)
+        self._latest: Plan | None = None
+        self.running: Plan | None = None
         self.stopping = False
-        self.outcome: CommandResult | None = None
+        self.outcome: Mapping[str, Any] | None = None
 
-    async def plan(self, verb: str, values: Mapping[str, str]) -> tuple[int, CommandResult]:
-        """A plan number for `run`, and the plan as --dry-run shows it. Raises CtlError."""
+    async def plan(self, verb: str, values: Mapping[str, str]) -> Plan:
+        """Raises CtlError."""
         args, typed = args_of(verb, values)
         async with self._planning:
-            self._require_idle()
-            self._plan.unlink(missing_ok=True)
-            self._planned += 1
-            command_line = " ".join(quoted(without_urls(arg)) for arg in args)
-            own = ["--dry-run", "--json", f"--out={self._plan}"]
-            return self._planned, await self._call([args[0], *own, *args[1:]], command_line, typed)
+            if self.running is not None:
+                raise CtlError("a change is still running", "Only one change can run at a time.")
+            self._latest = None
+            self._file.unlink(missing_ok=True)
+            saving = [] if verb in UNSAVED else [f"--out={self._file}"]
+            document = await self._call(args, "--dry-run", *saving, typed=typed)
+            can_run = self._file.exists() if saving else "plan" in document
+            self._latest = Plan(next(self._numbers), args, values, document, can_run)
+            return self._latest
 
     def run(self, number: int) -> None:
-        """Starts the plan with that number. Raises CtlError if a newer plan has been made since."""
-        if number != self._planned or self._planning.locked() or not self._plan.exists():
+        """Starts the plan with that number. Raises CtlError."""
+        plan = self._latest
+        if plan is None or plan.number != number or not plan.can_run:
             raise CtlError("this plan is not the latest", "Make the plan again.")
-        self._begin(["apply", "--yes", "--json", str(self._plan)], "apply")
-
-    def resume(self, journal: str | None) -> None:
-        """Starts to resume the stopped change. Raises CtlError."""
-        self._begin(["resume", "--json", *_journal_option(journal)], "resume")
-
-    def rollback(self, journal: str | None) -> None:
-        """Starts to roll back the stopped change. Raises CtlError."""
-        own = ["--yes", "--unless-evicting", "--json"]
-        self._begin(["rollback", *own, *_journal_option(journal)], "rollback")
+        self._latest, self.running, self.outcome = None, plan, None
+        self._nursery.start_soon(self._carry_out, plan)
 
     def stop(self) -> None:
         """Acts like Ctrl-C: the work in progress ends cleanly first. Raises CtlError."""
-        if self._process is None:
+        if self.running is None:
             raise CtlError(
                 "this page has no change running", "Stop any other ctl with Ctrl-C in its terminal."
             )
         self.stopping = True
-        self._process.send_signal(signal.SIGINT)
+        if self._process is not None:
+            self._process.send_signal(signal.SIGINT)
 
-    def _require_idle(self) -> None:
-        if self.running is not None:
-            raise CtlError(
-                f"`ctl cluster {self.running}` is still running", "Only one change can run at a time."
-            )
+    async def _carry_out(self, plan: Plan) -> None:
+        if plan.args[0] not in UNSAVED:
+            document = await self._call(["apply", str(self._file)], "--yes")
+        elif (again := await self._call(plan.args, "--dry-run")) == plan.document:
+            document = await self._call(plan.args, "--yes")
+        else:
+            document = again if "error" in again else OUTDATED
+        self.outcome = {"title": plan.document.get("title"), **document, "number": plan.number}
+        self.running, self.stopping = None, False
+        if "error" not in document:
+            self._on_done(plan)
 
-    def _begin(self, args: list[str], command_line: str) -> None:
-        self._require_idle()
-        self.running, self.outcome = command_line, None
-        self._nursery.start_soon(self._carry_out, args, command_line)
-
-    async def _carry_out(self, args: list[str], command_line: str) -> None:
-        try:
-            self.outcome = await self._call(args, command_line)
-        finally:
-            self.running, self.stopping = None, False
-
-    async def _call(self, args: list[str], command_line: str, typed: str = "") -> CommandResult:
+    async def _call(self, args: Sequence[str], *options: str, typed: str = "") -> Mapping[str, Any]:
         """Runs ctl and waits for it to exit. If cancelled, interrupts the process and still waits."""
         process = await trio.lowlevel.open_process(
-            [*CTL, *args],
+            [*CTL, args[0], *options, "--json", *self._selection, *args[1:]],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=self._environment(),
             start_new_session=True,  # so it gets our terminal's Ctrl-C only once, from us
         )
         self._process = process
+        if self.stopping:
+            process.send_signal(signal.SIGINT)
         printed = bytearray()
         try:
             await _type(process, typed)
@@ -190,9 +204,7 @@ class ChangeLauncher:
             raise
         finally:
             self._process = None
-        return CommandResult(
-            f"ctl cluster {command_line}", process.returncode or 0, document_of(bytes(printed))
-        )
+        return document_of(bytes(printed))
 
 
 async def _type(process: trio.Process, text: str) -> None:

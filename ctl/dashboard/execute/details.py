@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import trio
 
+from ctl.audit.execute import read_logs
+from ctl.audit.plan import AuditedChange, merged
 from ctl.core.execute.connect.fleet import Fleet, concurrently
 from ctl.core.execute.read.gather import gather
 from ctl.core.execute.read.inspection import inspection_of
@@ -35,12 +38,16 @@ TRACKED_SHARE = 10
 
 @dataclass(frozen=True)
 class ClusterDetails:
-    """The findings of one inspection. `moving`: a ctl on this machine was moving slots meanwhile."""
+    """The findings of one inspection. `audit` has the recorded changes, and why any node's are missing.
+    `moving`: a ctl on this machine was moving slots meanwhile.
+    """
 
     examination: Examination
     busiest: Sequence[BusySlot]
     costliest: Sequence[CostlyKey] = ()
+    audit: tuple[Sequence[AuditedChange], Mapping[str, str]] = ((), {})
     moving: bool = False
+    clock_s: float = field(default_factory=time.monotonic)
 
 
 class DetailsCollector:
@@ -63,12 +70,13 @@ class DetailsCollector:
             found = await self._examine(inspected)
             loads = await self._loads_of(found)
             tracked = await self._tracked(found)
+            entries, missing = await read_logs(self._fleet, found.snapshot.members)
         except CtlError, LinkError, ReplyError:  # the regular polls already show unreachable nodes
             return None
         now_s = trio.current_time()
         busiest = busiest_slots(found, self._loads, loads, now_s - self._loaded_s)
         self._loads, self._loaded_s = loads, now_s
-        return ClusterDetails(found, busiest, costliest(tracked, LISTED))
+        return ClusterDetails(found, busiest, costliest(tracked, LISTED), (merged(entries), missing))
 
     async def _examine(self, inspected: Inspection) -> Examination:
         if trio.current_time() < self._scan_due_s:

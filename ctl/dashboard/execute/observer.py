@@ -6,6 +6,7 @@ configuration, users, keys per slot and sampled keys, runs periodically and soon
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -42,7 +43,9 @@ type ReadAutopilot = Callable[[ClusterSnapshot], Awaitable[AutopilotStatus]]
 
 @dataclass(frozen=True)
 class PollResult:
-    """One poll of the cluster, with the previous sample and the events in between."""
+    """One poll of the cluster, with the previous sample and the events in between. `answered_s` is when the
+    last poll that any node answered ended, by the monotonic clock.
+    """
 
     number: int
     before: Sample | None
@@ -51,6 +54,7 @@ class PollResult:
     figures: Mapping[str, NodeMetrics]
     under_way: Sequence[ChangeProgress]
     trouble: str
+    answered_s: float
 
 
 class ClusterObserver:
@@ -73,7 +77,6 @@ class ClusterObserver:
         self._look_closer = look_closer
         self._read_autopilot = read_autopilot
         self._local = local
-        self.startable = local.addresses if local else []
         self._logs = LogEventReader(local) if local else None
         self._interval_s = interval_s
         self._progress = ProgressTracker()
@@ -103,7 +106,7 @@ class ClusterObserver:
                 if any(each.kind in FAILOVER_EVENTS for each in self.look.happened):
                     self._read_takeovers()
                 if self.look.happened:
-                    self._stirred.set()
+                    self.inspect_soon()
                 self._looked.set()
                 self._looked = trio.Event()
 
@@ -112,6 +115,9 @@ class ClusterObserver:
         while self.look.number <= number:
             await self._looked.wait()
         return self.look
+
+    def inspect_soon(self) -> None:
+        self._stirred.set()
 
     def _is_moving(self) -> bool:
         return any(each.working for each in self.look.under_way)
@@ -156,7 +162,8 @@ class ClusterObserver:
                 begun(each.change, now.snapshot.program, under_way=each.working) for each in under_way
             ),
         )
-        return PollResult(number, before, now, happened, found, under_way, trouble)
+        answered_s = self.look.answered_s if now.silent else time.monotonic()
+        return PollResult(number, before, now, happened, found, under_way, trouble, answered_s)
 
     def _under_way(self, now: Sample) -> tuple[list[ChangeProgress], str]:
         """The unfinished changes in this machine's journals, and an error text if they cannot be read."""

@@ -1,128 +1,63 @@
-// The form for changes. A plan is shown before it runs; a running change can be stopped, resumed or undone.
+// The form that describes a change. Its fields are built when the action is chosen, and then only updated in place,
+// so the focus and the text stay while nodes come and go.
 
-import { button, make, onSubmit } from "./dom.js";
-import { failed, post } from "./requests.js";
-import { bytes, millis, plural } from "./words.js";
+import { arrange, make, set } from "./dom.js";
+
+const isPrimary = (node) => node.role === "primary";
+const text = (attributes) => (name) => make("input", { name, autocomplete: "off", ...attributes });
+const flag = (name) => make("input", { name, type: "checkbox", value: "yes" });
+const choice = (...values) => (name) => make("select", { name }, ...values.map((value) => new Option(value, value)));
+// The empty option comes first, so a choice that is lost becomes no other choice.
+const nodes = (suits, ...more) => (name) => Object.assign(make("select", { name, required: true }), { suits, fixed: ["", ...more] });
 
 const FORMS = {
-  reshard: {
-    title: "Move slots",
-    fields: [["slots", "number", "How many"], ["from", "nodes", "From", "all"], ["to", "nodes", "To"]],
-  },
-  rebalance: {
-    title: "Rebalance the primaries",
-    fields: [["by", ["slots", "keys", "memory", "ops"], "By"], ["use-empty", "flag", "Include empty primaries"]],
-  },
-  "add-node": {
-    title: "Add a node",
-    fields: [["address", "text", "Address (empty: start one here)"], ["replica", "flag", "As a replica"]],
-  },
-  "remove-node": { title: "Remove a node", fields: [["node", "nodes", "Node"]] },
-  "set-config": { title: "Set a directive", fields: [["name", "text", "Name"], ["value", "text", "Value"]] },
+  reshard: ["Move slots", {
+    slots: ["How many", text({ type: "number", min: 1, required: true })],
+    from: ["From", nodes(isPrimary, "all")],
+    to: ["To", nodes(isPrimary)],
+  }],
+  rebalance: ["Rebalance the primaries", {
+    by: ["By", choice("slots", "keys", "memory", "ops")],
+    "use-empty": ["Include empty primaries", flag],
+  }],
+  failover: ["Fail over", { node: ["Replica to promote", nodes((node) => !isPrimary(node))] }],
+  "add-shard": ["Add a shard", { places: ["Machines or addresses (empty: automatic)", text()] }],
+  "remove-shard": ["Remove a shard", { node: ["Its primary", nodes(isPrimary)] }],
+  "add-node": ["Add a node", { address: ["Address (empty: start one)", text()], replica: ["As a replica", flag] }],
+  "remove-node": ["Remove a node", { node: ["Node", nodes(() => true)] }],
+  "set-config": ["Set a directive", { name: ["Name", text({ required: true })], value: ["Value", text()] }],
 };
 
 export class ChangeForm {
-  constructor(section, form, plan) {
-    [this.section, this.form, this.plan] = [section, form, plan];
-    this.nodes = [];
-    const verbs = Object.entries(FORMS).map(([verb, { title }]) => make("option", { value: verb }, title));
-    this.verb = make("select", { name: "verb" }, ...verbs);
+  constructor(form) {
+    [this.form, this.nodes] = [form, []];
+    this.verb = make("select", { name: "verb" }, ...Object.entries(FORMS).map(([verb, [title]]) => new Option(title, verb)));
     this.fields = make("span", { class: "fields" });
-    this.button = make("button", { type: "submit" }, "Show the plan");
+    this.button = make("button", {}, "Show the plan");
     form.append(make("label", {}, "Action", this.verb), this.fields, this.button);
     this.verb.addEventListener("change", () => this.lay());
-    onSubmit(form, () => this.ask());
+    this.lay();
   }
 
-  allow(allowed) {
-    this.allowed = allowed;
-    this.section.hidden = !allowed;
-  }
-
-  show(look) {
-    if (!this.allowed) return;
-    const nodes = look.nodes.filter((node) => node.address).map((node) => [node.address, node.role]);
-    if (JSON.stringify(nodes) !== JSON.stringify(this.nodes)) {
-      this.nodes = nodes;
-      this.lay();
-    }
-    const { running, stopping, outcome } = look.doing;
-    this.button.disabled = running !== null || this.planning;
-    const signature = JSON.stringify([running, stopping, outcome]);
-    if (signature === this.signature) return;
-    this.signature = signature;
-    if (running) {
-      const stop = button("Stop", () => this.order("stop"));
-      stop.disabled = stopping;
-      const words = stopping ? "Stopping after the current step. " : "Running. ";
-      this.plan.replaceChildren(make("p", {}, words, stop));
-    } else if (outcome) {
-      this.plan.replaceChildren(...ended(outcome));
-    }
-  }
-
-  // Keeps the form's values when the nodes change.
-  lay() {
-    const before = new FormData(this.form);
-    const same = this.laid === this.verb.value;
-    this.laid = this.verb.value;
-    const fields = FORMS[this.verb.value].fields.map(([name, kind, title, extra]) =>
-      make("label", {}, title, this.input(name, kind, extra, same ? before.get(name) : null)),
-    );
-    this.fields.replaceChildren(...fields);
-  }
-
-  input(name, kind, extra, kept) {
-    if (Array.isArray(kind)) return select(name, kind, kept);
-    if (kind === "flag") return make("input", { name, type: "checkbox", value: "yes", checked: kept });
-    if (kind === "nodes") {
-      const nodes = this.nodes.filter(([, role]) => name === "node" || role === "primary").map(([address]) => address);
-      return select(name, extra ? [extra, ...nodes] : nodes, kept);
-    }
-    return make("input", { name, type: kind, min: 1, value: kept, required: name !== "address", autocomplete: "off" });
-  }
-
-  async ask() {
+  get wish() {
     const { verb, ...values } = Object.fromEntries(new FormData(this.form));
-    this.planning = this.button.disabled = true;
-    this.plan.replaceChildren(make("p", { class: "note" }, "Planning …"));
-    const plan = await post("changes/plan", { verb, values });
-    this.planning = this.button.disabled = false;
-    if (plan.error) this.plan.replaceChildren(...failed(plan));
-    else if (!plan.steps.length) this.plan.replaceChildren(make("p", {}, `Nothing to do: ${plan.title}`));
-    else this.offer(plan);
+    return { verb, values };
   }
 
-  offer(plan) {
-    const cost = [plural(plan.slots, "slot"), plan.keys === null ? "keys not counted" : plural(plan.keys, "key")];
-    if (plan.bytes) cost.push(`about ${bytes(plan.bytes)}`);
-    const go = button("Do this", () => this.order("run", { number: plan.number }));
-    this.plan.replaceChildren(
-      make("p", {}, make("strong", {}, plan.title), plan.slots ? ` · ${cost.join(", ")}` : ""),
-      make("ol", {}, ...plan.plan.map((step) => make("li", {}, step))),
-      ...plan.risks.map((risk) => make("p", { class: "warn" }, risk)),
-      make("p", { class: "note" }, "Equivalent command: ", make("code", {}, plan.command)),
-      make("p", {}, go, " ", button("Not now", () => this.plan.replaceChildren())),
-    );
-    go.focus();
+  lay() {
+    const fields = Object.entries(FORMS[this.verb.value][1]);
+    this.fields.replaceChildren(...fields.map(([name, [title, input]]) => make("label", {}, title, input(name))));
+    this.show(this.nodes);
   }
 
-  async order(what, body = {}) {
-    for (const each of this.plan.querySelectorAll("button")) each.disabled = true;
-    const response = await post(`changes/${what}`, body);
-    if (response.error) this.plan.replaceChildren(...failed(response));
+  show(nodes) {
+    this.nodes = nodes;
+    for (const select of this.fields.querySelectorAll("select[required]")) {
+      const values = [...select.fixed, ...nodes.filter((node) => node.address && select.suits(node)).map((node) => node.address)];
+      const chosen = select.length ? select.value : select.fixed.at(-1);
+      const options = new Map([...select.options].map((option) => [option.value, option]));
+      arrange(select, values.map((value) => options.get(value) ?? new Option(value, value)));
+      set(select, { value: values.includes(chosen) ? chosen : "" });
+    }
   }
-}
-
-function select(name, values, kept) {
-  return make("select", { name }, ...values.map((value) => make("option", { value, selected: value === kept }, value)));
-}
-
-function ended(outcome) {
-  if (outcome.error) return failed(outcome);
-  if (!outcome.done) return [make("p", {}, outcome.title)];
-  const moved = outcome.slots ? ` ${plural(outcome.slots, "slot")} and ${plural(outcome.keys, "key")} moved.` : "";
-  const word = outcome.direction === "rolled back" ? "Undone" : "Done";
-  const notes = outcome.notes.map((note) => make("p", { class: "warn" }, note));
-  return [make("p", { class: "good" }, `${word}: ${outcome.title}, in ${millis(outcome.took_ms)}.${moved}`), ...notes];
 }

@@ -31,6 +31,9 @@ export function button(text, press, attributes = {}) {
   return element;
 }
 
+// A button that acts on the cluster. It may appear under the pointer, so it ignores the rest of a double click.
+export const answerButton = (text, press, attributes) => button(text, (event) => event.detail > 1 || press(), attributes);
+
 // Text that a click copies.
 export function copyable(text) {
   const element = make("button", { type: "button", class: "copy", title: "Copy" }, text);
@@ -44,6 +47,12 @@ export function copyable(text) {
     setTimeout(() => delete element.dataset.done, 1500);
   });
   return element;
+}
+
+// A message of ctl, with its commands ready to copy. They are between backticks, or else end with their clause.
+export function prose(text) {
+  const parts = text.split(text.includes("`") ? "`" : /(ctl (?:cluster|shell) .*?)(?=[,;.] |\)| \(| \w+ it\b|$)/);
+  return parts.map((part, index) => (index % 2 ? copyable(part) : part));
 }
 
 export const note = (...children) => make("p", { class: "note" }, ...children);

@@ -1,6 +1,6 @@
 // The findings of check and doctor, most severe first, each with the command that fixes it.
 
-import { arrange, copyable, make, set } from "./dom.js";
+import { arrange, make, prose, set } from "./dom.js";
 import { plural } from "./words.js";
 
 const MARKS = { error: "Error", warning: "Warning", info: "Note" };
@@ -16,7 +16,7 @@ export class Findings {
   }
 
   // A finding about the same nodes as before stays open while its figures change. Returns the worst condition.
-  show(unsorted) {
+  show(unsorted, isKnown) {
     const rank = (each) => Object.keys(MARKS).indexOf(each.severity);
     const findings = [...unsorted].sort((a, b) => rank(a) - rank(b));
     const before = this.items;
@@ -37,7 +37,8 @@ export class Findings {
     arrange(this.list, [...this.folded(findings, items, problems), ...advice, ...(notes.length ? [this.notes.element] : [])]);
     set(this.notes.title, { textContent: plural(notes.length, "note") });
     const tone = findings.some(({ severity }) => severity === "error") ? "bad" : problems.length ? "warn" : "good";
-    set(this.summary, { textContent: problems.length ? plural(problems.length, "problem") : "no problems", className: `pill ${tone}` });
+    const verdict = problems.length ? plural(problems.length, "problem") : "no problems";
+    set(this.summary, isKnown ? { textContent: verdict, className: `pill ${tone}` } : { textContent: "unknown", className: "pill bad" });
     return gravest?.severity ?? "ok";
   }
 
@@ -79,12 +80,6 @@ function fill(item, finding) {
   if (item.signature === signature) return;
   item.signature = signature;
   item.summary.replaceChildren(make("b", { class: advice ? "" : TONES[severity] }, advice ? "Advice" : MARKS[severity]), " ", text);
-  const more = [explanation ? [explanation] : [], action ? commandsIn(action) : []].filter((parts) => parts.length);
+  const more = [explanation, action].filter(Boolean).map(prose);
   arrange(item.details, [item.summary, ...more.map((parts) => make("p", {}, ...parts))]);
-}
-
-// A command is at the end of a sentence, or between backticks.
-function commandsIn(action) {
-  const parts = action.includes("`") ? action.split("`") : action.split(/(ctl [a-z]+ .*)$/);
-  return parts.map((part, index) => (index % 2 ? copyable(part) : part));
 }

@@ -1,11 +1,11 @@
 // The busiest or fullest slots, and hot keys.
 
 import { colour } from "./colours.js";
-import { make } from "./dom.js";
+import { make, prose } from "./dom.js";
 import { hrefOf } from "./key_place.js";
 import { percent, plural } from "./words.js";
 
-export function showHotSpots(element, closer) {
+export function showHotSpots(element, closer, selection) {
   const counted = closer.slots.some((each) => each.cpu_percent !== null);
   const parts = [
     ranked(
@@ -14,7 +14,7 @@ export function showHotSpots(element, closer) {
       (each) => `slot ${each.slot}`,
       (each) => (counted ? `${percent(each.cpu_percent)} of a core` : plural(each.keys, "key")),
       (each) => (counted ? each.cpu_percent : each.keys),
-      closer.slot_load === "no" ? "To measure the load of each slot: ctl cluster set-config cluster-slot-stats-enabled yes" : "",
+      closer.slot_load === "no" ? `To measure the load of each slot: ctl cluster set-config${selection} cluster-slot-stats-enabled yes` : "",
     ),
     hotKeys(closer),
   ];
@@ -40,5 +40,5 @@ export function ranked(title, rows, name, words, value, note) {
     item.style.setProperty("--shard", row.node ? colour(row.node) : "var(--soft)");
     return item;
   });
-  return make("div", {}, make("h3", {}, title), make("ol", { class: "plain ranked" }, ...items), note ? make("p", { class: "note" }, note) : null);
+  return make("div", {}, make("h3", {}, title), make("ol", { class: "plain ranked" }, ...items), note ? make("p", { class: "note" }, ...prose(note)) : null);
 }

@@ -1,6 +1,6 @@
 // The dialog that edits a key. As with changes to the cluster, the equivalent command is shown before it runs.
 
-import { button, byId, make, note, onSubmit } from "./dom.js";
+import { answerButton, button, byId, make, note, onSubmit } from "./dom.js";
 import { TYPES, nameOf } from "./key_parts.js";
 import { indented } from "./key_string.js";
 import { failed, post } from "./requests.js";
@@ -60,8 +60,8 @@ export class KeyEditor {
     const form = make("form", {}, ...fields, make("div"));
     const step = (messages, action) => {
       const cancel = button("Not now", () => dialog.close());
-      form.lastChild.replaceWith(make("div", { role: "status" }, ...messages, make("div", { class: "inline" }, action, cancel)));
-      if (!form.contains(document.activeElement)) (action && fields.length ? action : cancel).focus();
+      form.lastChild.replaceWith(make("div", { role: "status", tabindex: "-1" }, ...messages, make("div", { class: "inline" }, action, cancel)));
+      if (!form.contains(document.activeElement)) form.lastChild.focus(); // not a button: Enter may still be held
       return form.lastChild;
     };
     const offerPlan = (...messages) => step(messages, fields.length ? make("button", { class: "main" }, "Show the plan") : null);
@@ -82,7 +82,7 @@ export class KeyEditor {
       if (!waiting.isConnected) return; // the input has changed
       if (plan.error) return offerPlan(...failed(plan));
       const command = make("pre", { class: "data" }, plan.command);
-      step([note("Equivalent command:"), command], button("Do this", () => run(plan.number), { class: "main" }));
+      step([note("Equivalent command:"), command], answerButton("Do this", () => run(plan.number), { class: "main" }));
     };
     const show = () => {
       dialog.replaceChildren(make("h2", { id: "key-edit-title" }, `${verb} `, nameOf(this.request.key)), form);

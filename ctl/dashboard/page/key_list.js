@@ -66,6 +66,7 @@ export class KeyList {
       this.showStatus("Stop");
       page = await post("keys/scan", { ...this.search, cursor: this.cursor }, signal);
       if (signal.aborted) return;
+      this.hasFailed = Boolean(page.error || page.stalled);
       if (page.error) this.alert.replaceChildren(...failed(page));
       else this.add(page, added);
     } while (page.cursor && !page.stalled && this.seen.size < wanted);

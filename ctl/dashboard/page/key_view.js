@@ -8,7 +8,7 @@ import { go, hrefOf } from "./key_place.js";
 import { plot } from "./key_plot.js";
 import { stringView } from "./key_string.js";
 import { failed, post } from "./requests.js";
-import { bytes, plural } from "./words.js";
+import { bytes, clock, plural } from "./words.js";
 
 export class KeyView {
   constructor(element, list) {
@@ -35,6 +35,7 @@ export class KeyView {
     if (key === null) return;
     const view = await post("keys/read", { db, key, at, match, force: this.force }, signal);
     if (signal.aborted) return;
+    this.hasFailed = Boolean(view.error);
     const exists = !view.error && view.type !== "none";
     const editor = exists && this.editable ? new KeyEditor({ db, key }, view, (text) => this.edited(db, key, text)) : null;
     const parts = [this.heading(exists && view.type, editor), outcome && make("p", { class: "good", role: "status" }, outcome)];
@@ -118,6 +119,7 @@ function overview({ type, ttl_ms, memory_bytes, length, slot, node }) {
     ["TTL", ttl_ms === null ? "unknown" : ttl_ms < 0 ? "none" : make("span", { title: `until ${utc(Date.now() + ttl_ms)} UTC` }, ttl(ttl_ms))],
     ["slot", slot],
     ["node", node],
+    ["read at", clock(Date.now() / 1000)],
   ];
 }
 

@@ -21,6 +21,12 @@ export class KeyBrowser {
     this.route();
   }
 
+  // Repeats what has failed while the dashboard or the cluster did not answer.
+  recover() {
+    if (this.list.hasFailed) this.list.more();
+    if (this.view.hasFailed) this.view.load();
+  }
+
   route() {
     const browsing = isBrowsing();
     if (browsing && byId("keys").hidden) scrollTo(0, 0);

@@ -10,7 +10,8 @@ const HEALTH = { ok: "good", suspected: "warn", fail: "bad", failed: "bad", unre
 const FEW = 20;
 const MANY = 30;
 const STATE = 2;
-const MEMORY = 9;
+const IN_SYNC = 6;
+const MEMORY = 10;
 const CUT = [0, 3]; // columns that are truncated when too long
 const FOUND_BY = 4; // the number of leading columns that are searchable
 const COLUMNS = [
@@ -20,6 +21,7 @@ const COLUMNS = [
   ["Zone", ({ zone }) => zone ?? ""],
   ["Slots", ({ node }) => (node.slot_count ? count(node.slot_count) : "")],
   ["Lag", ({ node }) => bytes(node.lag_bytes)],
+  ["In sync", ({ inSync }) => ({ true: "yes", false: "no" })[inSync] ?? ""],
   ["Ops/s", ({ figures }) => count(figures.ops_per_s)],
   ["p50", ({ figures }) => micros(figures.p50_us)],
   ["p99", ({ figures }) => micros(figures.p99_us)],
@@ -50,7 +52,7 @@ export class NodeTable {
   show(look) {
     const rows = inOrder(look.nodes).map((node) => {
       const row = this.rows.get(node.id) ?? blank(node.id);
-      return Object.assign(row, { node, figures: look.figures[node.id] ?? {}, zone: this.zones[node.id], vote: voteOf(node, look.voters) });
+      return Object.assign(row, { node, figures: look.figures[node.id] ?? {}, zone: this.zones[node.id], inSync: look.in_sync[node.id], vote: voteOf(node, look.voters) });
     });
     this.rows = new Map(rows.map((row) => [row.node.id, row]));
     rows.forEach(fill);
@@ -122,6 +124,7 @@ function fill(row) {
   const { element, cells, node, figures } = row;
   set(element, { className: node.role });
   set(cells[STATE], { title: node.reason ?? "", className: isImpaired(node) ? "warn" : (HEALTH[node.health] ?? "") });
+  set(cells[IN_SYNC], { className: row.inSync === false ? "warn" : "" });
   set(cells[MEMORY], { title: figures.memory_max_bytes ? `of ${bytes(figures.memory_max_bytes)}` : "" });
   const tint = colour(node.id);
   if (row.tint !== tint) element.style.setProperty("--shard", (row.tint = tint));

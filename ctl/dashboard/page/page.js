@@ -1,7 +1,8 @@
 // Entry point: receives each poll of the cluster as a server-sent event and shows it.
 
+import { showAudit } from "./audit.js";
 import { showAutopilot } from "./autopilot.js";
-import { ChangeForm } from "./change_form.js";
+import { Change } from "./change.js";
 import { showChanges } from "./changes.js";
 import { Charts } from "./charts.js";
 import { learn } from "./colours.js";
@@ -14,16 +15,17 @@ import { showMemory } from "./memory.js";
 import { NodeTable } from "./nodes.js";
 import { SlotBand } from "./slots.js";
 import { showSlowLog } from "./slow_log.js";
+import { Stream } from "./stream.js";
 import { bytes, clock, count, plural, span } from "./words.js";
 
 const EVENTS_SHOWN = 100;
 const CONDITIONS = { ok: "good", warning: "warn", error: "bad", fail: "bad", unchecked: "" };
-const seen = { look: null, inspected: [], url: null };
+const seen = { look: null, inspected: [], inspectedAtMs: null, url: null, selection: "", wasOld: false };
 const band = new SlotBand(byId("slots"), byId("slots-note"));
 const charts = new Charts(byId("charts"));
 const table = new NodeTable(byId("nodes"), byId("filter"), (id) => charts.choose(id));
 const findings = new Findings(byId("findings"), byId("problems"));
-const form = new ChangeForm(byId("change"), byId("wish"), byId("plan"));
+const change = new Change(byId("change"), byId("wish"), byId("plan"));
 const keys = new KeyBrowser();
 const totals = new Map();
 
@@ -40,12 +42,12 @@ function showTotals(look) {
   const primaries = look.nodes.filter((node) => node.role === "primary");
   byId("no-info").hidden = !look.lacks_info;
   for (const part of document.querySelectorAll("[data-needs-info]")) part.hidden = look.lacks_info;
-  total("ops/s", count(sum("ops_per_s", primaries.map((node) => look.figures[node.id] ?? {}))));
+  total("ops/s", stream.doubt ? "?" : count(sum("ops_per_s", primaries.map((node) => look.figures[node.id] ?? {}))));
   total("keys", count(sum("keys", primaries)));
   total("memory", bytes(sum("memory_bytes", primaries)));
   total("clients", count(sum("clients", primaries)));
   total("nodes", count(look.nodes.length));
-  if (!look.unreachable && !look.lacks_info) total("mode", look.mode);
+  if (!look.lacks_info) total("mode", look.mode);
   if (look.last_backup) total("last backup", `${span(look.last_backup.age_s)} ago`);
   if (Number.isFinite(look.archive_lag_s)) total("archive lag", span(look.archive_lag_s));
 }
@@ -58,11 +60,41 @@ function showAddress({ url, proxy }) {
 
 // The state follows the list of findings: those of the latest poll, and those of the latest inspection.
 function showState() {
-  const worst = findings.show([...seen.look.findings, ...seen.inspected]);
-  const condition = seen.look.condition === "fail" ? "fail" : seen.look.lacks_info ? "unchecked" : worst;
-  const [word, tone] = seen.look.unreachable ? ["no node answers", "bad"] : [condition, CONDITIONS[condition]];
+  const { doubt, isLost } = stream;
+  const look = seen.look && stream.known(seen.look);
+  const worst = findings.show([...(look?.findings ?? []), ...(doubt ? [] : seen.inspected)], !isLost);
+  const condition = look?.condition === "fail" ? "fail" : look?.lacks_info ? "unchecked" : worst;
+  const [word, tone] = doubt ? [doubt.state, "bad"] : [condition, CONDITIONS[condition]];
   set(byId("state"), { textContent: word, className: `pill ${tone}` });
   set(document, { title: `${word} · Shoal` });
+  document.body.classList.toggle("old", doubt !== null);
+  set(byId("doubt"), { hidden: !doubt });
+  set(byId("doubt").firstChild, { textContent: doubt?.text ?? "" });
+  showAges();
+}
+
+function showAges() {
+  const ago = (atMs) => `${span((Date.now() - atMs) / 1000)} ago`;
+  const { doubt, takenAtMs } = stream;
+  if (doubt && takenAtMs) byId("doubt").lastChild.textContent = `Last seen at ${clock(takenAtMs / 1000)}, ${ago(takenAtMs)}.`;
+  if (seen.inspectedAtMs) for (const time of document.querySelectorAll(".inspected")) time.textContent = ago(seen.inspectedAtMs);
+}
+
+// Draws what is known of the latest poll: when it arrives, and again when it becomes old.
+function draw() {
+  showState();
+  if (!seen.look) return;
+  const [look, isOld] = [stream.known(seen.look), stream.doubt !== null];
+  showTotals(look);
+  showAddress(look.connect);
+  band.show(look);
+  showMoving(look);
+  showChanges(byId("changes"), look, change.allowed ? (wish) => change.ask(wish) : null);
+  showAutopilot(byId("autopilot"), look.autopilot, seen.selection);
+  change.show(look, isOld, stream.isLost);
+  table.show(look);
+  if (seen.wasOld && !isOld) keys.recover();
+  seen.wasOld = isOld;
 }
 
 function showMoving(look) {
@@ -87,41 +119,32 @@ function addEvents(happened) {
   charts.mark(happened);
 }
 
-const source = new EventSource("events");
-const on = (name, show) => source.addEventListener(name, (event) => show(JSON.parse(event.data)));
-
-on("start", (start) => {
-  byId("events").replaceChildren();
-  addEvents(start.events);
-  form.allow(start.allow_changes);
-  keys.allow(start.show_values, start.allow_changes);
-  charts.start(start.at_s, start.history);
-});
-on("look", (look) => {
-  if (look.lacks_info) for (const node of look.nodes) node.impairment = null; // a link is unknown, not down
-  learn(look.nodes);
-  seen.look = look;
-  showState();
-  showTotals(look);
-  showAddress(look.connect);
-  band.show(look);
-  showMoving(look);
-  showChanges(byId("changes"), look, form.allowed ? (what, body) => form.order(what, body) : null);
-  showAutopilot(byId("autopilot"), look.autopilot);
-  form.show(look);
-  table.show(look);
-  charts.add(look);
-  addEvents(look.happened);
-});
-on("closer", (closer) => {
-  seen.inspected = closer.findings;
-  showState();
-  table.zones = closer.zones;
-  showHotSpots(byId("hot"), closer);
-  showMemory(byId("memory"), closer);
-  showSlowLog(byId("slow"), closer.slow_log);
-});
-on("failovers", (failovers) => showFailovers(byId("failovers"), failovers));
-source.addEventListener("error", () => {
-  set(byId("state"), { textContent: "ctl does not answer", className: "pill bad" });
-});
+const handlers = {
+  start(start) {
+    seen.selection = start.selection;
+    byId("events").replaceChildren();
+    addEvents(start.events);
+    change.allow(start.allow_changes);
+    keys.allow(start.show_values, start.allow_changes);
+    charts.start(start.at_s, start.history);
+  },
+  look(look) {
+    if (look.lacks_info) for (const node of look.nodes) node.impairment = null; // a link is unknown, not down
+    learn(look.nodes);
+    seen.look = look;
+    draw();
+    charts.add(look);
+    addEvents(look.happened);
+  },
+  closer(closer) {
+    [seen.inspected, seen.inspectedAtMs] = [closer.findings, Date.now() - 1000 * closer.age_s];
+    showState();
+    table.zones = closer.zones;
+    showHotSpots(byId("hot"), closer, seen.selection);
+    showMemory(byId("memory"), closer, seen.selection);
+    showAudit(byId("audit"), closer.audit);
+    showSlowLog(byId("slow"), closer.slow_log, seen.inspectedAtMs / 1000);
+  },
+  failovers: (failovers) => showFailovers(byId("failovers"), failovers),
+};
+const stream = new Stream(handlers, draw, showAges);

@@ -142,9 +142,9 @@ def require_one_place(path: bytes) -> None:
         raise UsageError("invalid path", 'Write it like $["lines"][0].')
 
 
-def command_line(db: int, commands: Sequence[Command]) -> str:
+def command_line(db: int, commands: Sequence[Command], selection: str) -> str:
     """The `ctl shell` command that does the same. Transactions and binary arguments go to standard input."""
-    shell = ["ctl", "shell", *(["--db", str(db)] if db else [])]
+    shell = ["ctl", "shell", *shlex.split(selection), *(["--db", str(db)] if db else [])]
     lines = [[arg if isinstance(arg, bytes) else str(arg).encode() for arg in each] for each in commands]
     if len(lines) > 1:
         lines = [[b"MULTI"], *lines, [b"EXEC"]]

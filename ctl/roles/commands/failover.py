@@ -6,6 +6,8 @@ from pathlib import Path
 
 import click
 
+from ctl.changes.commands.change import dry_run_option
+from ctl.changes.commands.stages import agree
 from ctl.changes.plan.only_copy import require_filled
 from ctl.core.commands.addresses import node_name
 from ctl.core.commands.common import (
@@ -61,6 +63,7 @@ from ctl.snapshot import ClusterSnapshot, Member
 )
 @click.option("--takeover", is_flag=True, help="Promote without a vote, if the majority is lost.")
 @click.option("--timeout", default="30s", type=Duration(0.1), show_default=True, help="How long to wait.")
+@dry_run_option
 @target_options
 @yes_option
 @json_option
@@ -69,6 +72,7 @@ def command(
     force: bool,
     takeover: bool,
     timeout: float,
+    dry_run: bool,
     addr: Addresses | None,
     directory: Path,
     user: str | None,
@@ -108,6 +112,10 @@ def command(
     run(lambda: _require_writable_disks(where, snapshot))
     if mode == "graceful":
         require_complete(snapshot, planned.replica.node_id)
+    if dry_run:
+        _show_plan(planned, snapshot, as_json=as_json)
+        return
+    if mode == "graceful":
         notes = _compare(where, snapshot, planned, timeout, as_json=as_json)
         require_complete(run(lambda: look(where)), planned.replica.node_id)  # that may have taken minutes
     else:
@@ -136,6 +144,13 @@ def command(
     if planned.stays_down:
         _require_serving(run(lambda: look(where)), planned.replica, overridden=planned.voters is not None)
     _show(planned, report, notes, as_json=as_json)
+
+
+def _show_plan(planned: Failover, snapshot: ClusterSnapshot, *, as_json: bool) -> None:
+    new, old, is_graceful = planned.replica.name, planned.primary.name, planned.mode == "graceful"
+    steps = [f"pause writes on {old} until {new} has them all" * is_graceful, f"promote {new}"]
+    risks = [] if is_graceful else [possible_loss(snapshot, planned.replica)]
+    agree(f"promote {new} {_in_place_of(planned)}", steps, risks, dry_run=True, yes=False, as_json=as_json)
 
 
 async def _require_writable_disks(where: ClusterTarget, snapshot: ClusterSnapshot) -> None:

@@ -155,7 +155,7 @@ class Fleet:
             tls=self._tls,
         )
 
-    async def log_in(self, password: str, former: str | None) -> None:
+    async def log_in(self, password: str | None, former: str | None) -> None:
         """Reconnects with `password` from now on; falls back to `former` on a node that refuses it."""
         fallbacks = () if former is None else (former,)
         self._credentials = replace(self._credentials, password=password, fallbacks=fallbacks)

@@ -45,7 +45,7 @@ async def prepare(key: RoutedKey, edit: Edit) -> list[Command]:
     return commands
 
 
-async def apply(key: RoutedKey, edit: Edit) -> None:
+async def apply(key: RoutedKey, edit: Edit, selection: str) -> None:
     """Raises what `prepare` does."""
     watch = [("WATCH", key.name)] if edit.can_conflict else []
     for _ in range(ATTEMPTS):
@@ -57,7 +57,7 @@ async def apply(key: RoutedKey, edit: Edit) -> None:
             return
     raise CtlError(
         "the key is written too often to edit it safely",
-        f"Nothing was written. Try again, or run: {command_line(edit.db, commands)}",
+        f"Nothing was written. Try again, or run: {command_line(edit.db, commands, selection)}",
     )
 
 

@@ -409,13 +409,14 @@ def test_the_dashboard_finishes_the_change_that_was_chosen(ctl: Any, create: Cre
     other, chosen = sorted(journal.path for journal in journals)
     with begun(ctl, "dashboard", "--allow-changes", "--no-browser", TMPDIR=str(ctl.directory)) as page:
         url = page.wait_for("http://").strip()
-        post(url + "changes/resume", journal=chosen.name)
+        plan = post(url + "changes/plan", verb="resume", values={"journal": chosen.name})
+        post(url + "changes/run", number=plan["number"])
         wait_until(lambda: not (other.exists() and chosen.exists()), "one is finished")
         assert other.exists()
         with urlopen(url + "events") as events:
             looks = (json.loads(line[5:]) for line in events if line.startswith(b"data:"))
             next(look for look in looks if "doing" in look and look["doing"]["outcome"])
-        post(url + "changes/rollback")
+        post(url + "changes/run", number=post(url + "changes/plan", verb="rollback", values={})["number"])
         wait_until(lambda: not other.exists(), "a request needs no journal")
         page.terminate()
         page.finish(status=None)

@@ -12,6 +12,7 @@ import trio
 
 from ctl.core.execute.connect.fleet import Credentials
 from ctl.core.execute.connect.tls import TlsOptions
+from ctl.dashboard import render
 from ctl.dashboard.execute import changes as module
 from ctl.dashboard.execute.changes import ChangeLauncher, args_of, environment_of
 from ctl.errors import CtlError, UsageError
@@ -30,6 +31,8 @@ for arg in args:
         args = [each for each in args if not each.startswith("--out=")]
         print(json.dumps({"args": args, "typed": sys.stdin.read()}))
         sys.exit()
+if "--dry-run" in args:
+    sys.exit(print(json.dumps({"plan": [time.time() if args[0] == "failover" else "the same"]})))
 if args[0] == "rollback":
     sys.exit(print("half a docum"))
 sys.stdin.read()  # it is closed once the launcher knows this process
@@ -56,6 +59,8 @@ def stand_in(monkeypatch: pytest.MonkeyPatch) -> None:
         ("add-node", {"address": "", "replica": "yes"}, ["add-node", "--replica"]),
         ("remove-node", {"node": "--yes"}, ["remove-node", "--", "--yes"]),
         ("set-config", {"name": "--out=/x", "value": "-1"}, ["set-config", "--", "--out=/x", "-1"]),
+        ("set-config", {"name": "requirepass", "value": ""}, ["set-config", "--", "requirepass", ""]),
+        ("add-shard", {"places": " a:1 --yes"}, ["add-shard", "--", "a:1", "--yes"]),
     ],
 )
 def test_form_values_cannot_inject_options(verb: str, values: Mapping[str, str], expected: list[str]) -> None:
@@ -94,45 +99,55 @@ def test_credentials_are_hidden_from_other_users(monkeypatch: pytest.MonkeyPatch
 @pytest.mark.usefixtures("stand_in")
 async def test_a_plan_is_run_by_its_number_and_stopped(nursery: trio.Nursery, tmp_path: Path) -> None:
     changer = ChangeLauncher(dict, nursery, tmp_path)
-    first, _ = await changer.plan("reshard", {"slots": "1", "to": "a:1"})
-    number, planned = await changer.plan("remove-node", {"node": "a b"})
+    first = await changer.plan("reshard", {"slots": "1", "to": "a:1"})
+    planned = await changer.plan("remove-node", {"node": "a b"})
     assert planned.document == {"args": ["remove-node", "--dry-run", "--json", "--", "a b"], "typed": ""}
-    assert planned.command == "ctl cluster remove-node -- 'a b'"
+    assert render.plan(planned.args, {})["command"] == "ctl cluster remove-node -- 'a b'"
     with pytest.raises(CtlError, match="not the latest"):
-        changer.run(first)
-    changer.run(number)
+        changer.run(first.number)
+    changer.run(planned.number)
     with pytest.raises(CtlError, match="still running"):
-        changer.resume("a.journal")
+        await changer.plan("resume", {"journal": "a.journal"})
     with trio.fail_after(60):
         while not (tmp_path / "plan.json.begun").exists():
             await trio.sleep(0.01)
         changer.stop()
-        assert (changer.running, changer.stopping) == ("apply", True)
+        assert (changer.running, changer.stopping) == (planned, True)
         while changer.running:
             await trio.sleep(0.01)
     assert changer.outcome is not None
-    assert (changer.outcome.status, changer.outcome.document["error"]) == (130, "stopped")
+    assert changer.outcome["error"] == "stopped"
+    with pytest.raises(CtlError, match="not the latest"):
+        changer.run(planned.number)
     with pytest.raises(CtlError, match="no change running"):
         changer.stop()
 
 
 @pytest.mark.usefixtures("stand_in")
-async def test_a_change_that_exits_without_output_is_reported(nursery: trio.Nursery, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("verb", "error"),
+    [
+        ("rollback", "it exited without a message"),
+        ("failover", "the cluster has changed since the plan was made"),
+    ],
+)
+async def test_a_silent_exit_and_an_outdated_plan_are_reported(
+    nursery: trio.Nursery, tmp_path: Path, verb: str, error: str
+) -> None:
     changer = ChangeLauncher(dict, nursery, tmp_path)
-    changer.rollback("a.journal")
+    changer.run((await changer.plan(verb, {})).number)
     with trio.fail_after(60):
         while changer.running:
             await trio.sleep(0.01)
     assert changer.outcome is not None
-    assert changer.outcome.document["error"] == "it exited without a message"
+    assert changer.outcome["error"] == error
 
 
 @pytest.mark.usefixtures("stand_in")
 async def test_the_end_of_the_dashboard_stops_a_change_and_waits_for_it(tmp_path: Path) -> None:
     async with trio.open_nursery() as nursery:
         changer = ChangeLauncher(dict, nursery, tmp_path)
-        number, _ = await changer.plan("rebalance", {})
-        changer.run(number)
+        changer.run((await changer.plan("rebalance", {})).number)
         with trio.fail_after(60):
             while not (tmp_path / "plan.json.begun").exists():
                 await trio.sleep(0.01)

@@ -1,4 +1,4 @@
-"""Chromium without a screen, driven by WebDriver: JSON over HTTP, for which Python's library is enough.
+"""Chromium and Firefox, headless, driven by WebDriver: JSON over HTTP, for which Python's library is enough.
 
 Source: https://www.w3.org/TR/webdriver2/
 """
@@ -85,6 +85,23 @@ class Browser:
             among,
         )
 
+    def choose(self, **values: str) -> None:
+        """Fills in the form of a change, each field once it accepts the value."""
+        script = """((field) => field && (field.value = arguments[1], field.value === arguments[1])
+          && ["input", "change"].every((kind) => field.dispatchEvent(new Event(kind, {bubbles: true})))
+        )(document.querySelector(`#change:not([hidden]) [name=${arguments[0]}]`))"""
+        for name, value in values.items():
+            self.until(script, name, value)
+
+    def focus(self, selector: str) -> None:
+        self.run("document.querySelector(arguments[0]).focus()", selector)
+
+    def column(self, title: str) -> list[str]:
+        """The cells of the table of nodes, also those that are out of sight."""
+        self.run("document.querySelector('#nodes').scrollIntoView()")
+        script = "return [...document.querySelectorAll(arguments[0])].map((cell) => cell.textContent)"
+        return list(self.run(script, f"#nodes [data-title='{title}']"))
+
     def shows(self, selector: str, *texts: str) -> None:
         """Waits until the element has all these texts."""
         has = "document.querySelector(arguments[0])?.innerText.includes(text)"
@@ -118,12 +135,11 @@ def ask(method: str, url: str, body: Any = None) -> Any:
             raise AssertionError(f"{method} {url}: {error.read().decode()[:2000]}") from None
 
 
-@pytest.fixture(scope="session")
-def driver(free_port: Callable[[], int]) -> Iterator[str]:
-    """ChromeDriver's address; tests are skipped where it is not installed."""
-    port = free_port()
+@contextmanager
+def driver_at(port: int, name: str) -> Iterator[str]:
+    """The address of a WebDriver server; tests are skipped where it is not installed."""
     process = subprocess.Popen(
-        [program("chromedriver"), f"--port={port}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        [program(name), f"--port={port}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     )
     try:
         deadline = time.monotonic() + DEADLINE_S
@@ -132,8 +148,8 @@ def driver(free_port: Callable[[], int]) -> Iterator[str]:
                 if ask("GET", f"http://127.0.0.1:{port}/status")["ready"]:
                     break
             except OSError:
-                assert process.poll() is None, "chromedriver has ended"
-                assert time.monotonic() < deadline, "chromedriver does not answer"
+                assert process.poll() is None, f"{name} has ended"
+                assert time.monotonic() < deadline, f"{name} does not answer"
                 time.sleep(0.02)
         yield f"http://127.0.0.1:{port}"
     finally:
@@ -141,21 +157,40 @@ def driver(free_port: Callable[[], int]) -> Iterator[str]:
         process.wait()
 
 
+@contextmanager
+def window_of(driver: str, wanted: dict[str, Any]) -> Iterator[Browser]:
+    session = ask("POST", f"{driver}/session", {"capabilities": {"alwaysMatch": wanted}})["sessionId"]
+    window = Browser(driver, session)
+    try:
+        yield window
+    finally:
+        window.call("DELETE", "")
+
+
 @pytest.fixture(scope="session")
-def chromium(driver: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+def chromium(free_port: Callable[[], int], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     """One for all tests: its start takes more than most of them."""
     root = ["--no-sandbox"] if os.geteuid() == 0 else []
     options = {
         "binary": program("chromium"),
         "args": [*QUIET, *root, f"--user-data-dir={tmp_path_factory.mktemp('chromium')}"],
     }
-    wanted = {"alwaysMatch": {"browserName": "chrome", "goog:chromeOptions": options}}
-    session = ask("POST", f"{driver}/session", {"capabilities": wanted})["sessionId"]
-    window = Browser(driver, session)
-    try:
+    with (
+        driver_at(free_port(), "chromedriver") as driver,
+        window_of(driver, {"browserName": "chrome", "goog:chromeOptions": options}) as window,
+    ):
         yield window
-    finally:
-        window.call("DELETE", "")
+
+
+@pytest.fixture
+def firefox(free_port: Callable[[], int]) -> Iterator[Browser]:
+    offline = {"network.dns.disabled": True, "network.proxy.type": 0}  # or it asks for its maker's servers
+    options = {"binary": program("firefox-esr"), "args": ["-headless"], "prefs": offline}
+    with (
+        driver_at(free_port(), "geckodriver/geckodriver") as driver,
+        window_of(driver, {"moz:firefoxOptions": options}) as window,
+    ):
+        yield window
 
 
 @pytest.fixture
@@ -167,24 +202,33 @@ def browser(chromium: Browser) -> Iterator[Browser]:
     chromium.devtools("Emulation.setEmulatedMedia", features=[])
 
 
-@contextmanager
-def running(*arguments: str) -> Iterator[str]:
-    """The address of the page that `ctl cluster dashboard` serves; Ctrl-C has to end it well."""
-    command = [sys.executable, "-c", CTL, "cluster", "dashboard", "--no-browser", "--json", *arguments]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None
-        try:
-            document = json.loads(process.stdout.readline())
-            assert "url" in document, document
-            yield document["url"]
-        finally:
-            process.send_signal(signal.SIGINT)
-            ended = process.wait(DEADLINE_S)
-        assert ended == 0
+class Dashboards(ExitStack):
+    """Calling it starts `ctl cluster dashboard`, and gives the page's address. `process` is the latest."""
+
+    def __call__(self, *arguments: str) -> str:
+        command = [sys.executable, "-c", CTL, "cluster", "dashboard", "--no-browser", "--json", *arguments]
+        self.process = self.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+        self.callback(self.interrupt, self.process)
+        assert self.process.stdout is not None
+        document = json.loads(self.process.stdout.readline())
+        assert "url" in document, document
+        return str(document["url"])
+
+    @staticmethod
+    def interrupt(process: subprocess.Popen[str]) -> None:
+        """Ctrl-C has to end it well."""
+        process.send_signal(signal.SIGCONT)
+        process.send_signal(signal.SIGINT)
+        assert process.wait(DEADLINE_S) == 0
 
 
 @pytest.fixture
-def dashboard() -> Iterator[Callable[..., str]]:
-    """Starts `ctl cluster dashboard` with these arguments, and gives its address."""
-    with ExitStack() as stack:
-        yield lambda *arguments: stack.enter_context(running(*arguments))
+def dashboard() -> Iterator[Dashboards]:
+    with Dashboards() as dashboards:
+        yield dashboards
+
+
+@pytest.fixture(scope="module")
+def shared_dashboard() -> Iterator[Dashboards]:
+    with Dashboards() as dashboards:
+        yield dashboards

@@ -136,7 +136,7 @@ def test_links_lead_to_keys_and_back(data: Any, browser: Any, start: Any) -> Non
     assert browser.run("return document.documentElement.scrollWidth") == 360
 
 
-def test_edits_are_previewed_and_confirmed(data: Any, browser: Any, start: Any) -> None:
+def test_edits_are_previewed_and_confirmed(cluster: Cluster, data: Any, browser: Any, start: Any) -> None:
     original = b"\n\xff\r\n\\x41" + bytes(60_000)
     data.set("k", original, ex=5000)
     browser.open(start("--show-values", "--allow-changes") + "#keys?key=k")
@@ -152,12 +152,12 @@ def test_edits_are_previewed_and_confirmed(data: Any, browser: Any, start: Any) 
 
     browser.click("Set TTL")
     browser.press(*"300000", ENTER)
-    browser.shows("dialog", "ctl shell EXPIRE k 300000")
+    browser.shows("dialog", f"ctl shell --dir {cluster.directory} EXPIRE k 300000")
     browser.click("Do this")
     browser.shows("#key-names", "3 days")
 
     browser.click("Delete")
-    browser.shows("dialog", "ctl shell UNLINK k")
+    browser.shows("dialog", f"ctl shell --dir {cluster.directory} UNLINK k")
     data.delete("k")
     data.rpush("k", "theirs")
     browser.click("Do this")
@@ -169,6 +169,18 @@ def test_edits_are_previewed_and_confirmed(data: Any, browser: Any, start: Any) 
     browser.click("Do this")
     browser.shows("#keys", "was deleted", "This database is empty")
     assert not data.exists("k")
+
+
+def test_holding_enter_edits_no_key(data: Any, browser: Any, start: Any) -> None:
+    data.set("k", "v")
+    browser.open(start("--show-values", "--allow-changes") + "#keys?key=k")
+    browser.click("Set TTL")
+    browser.press(*"1", "\ue004", ENTER)  # on "Show the plan"
+    browser.shows("dialog", "Do this")
+    browser.press(ENTER, ENTER)
+    assert browser.run("return document.activeElement.role") == "status"
+    assert "Do this" in browser.text("dialog[open]")
+    assert data.ttl("k") == -1
 
 
 def test_a_late_reply_leaves_the_next_key_alone(data: Any, browser: Any, start: Any) -> None:

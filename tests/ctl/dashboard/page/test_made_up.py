@@ -12,6 +12,8 @@ import pytest
 import trio
 
 from ctl.changes.plan.autopilot_status import AutopilotStatus, PauseRecord, Report
+from ctl.core.commands.common import ClusterTarget
+from ctl.core.execute.connect.fleet import Credentials
 from ctl.dashboard.commands.routes import DashboardRoutes
 from ctl.dashboard.execute.access import AccessControl
 from ctl.dashboard.execute.details import ClusterDetails
@@ -27,6 +29,7 @@ from gossip.slots import SLOT_COUNT
 from node.base.http_server import port_of, serve
 
 SHARDS = 100
+NOWHERE = ClusterTarget((), Credentials(), None)
 MARKUP = "<img src=x onerror=document.body.dataset.fooled=1>"
 
 
@@ -126,7 +129,8 @@ def made_up(clusters: Any) -> Iterator[Callable[..., str]]:
             async with trio.open_nursery() as nursery:
                 token = trio.lowlevel.current_trio_token()
                 ends.append(lambda: token.run_sync_soon(nursery.cancel_scope.cancel))
-                nursery.start_soon(serve, listeners, DashboardRoutes(access, observer, None, 1.0).answer)
+                routes = DashboardRoutes(access, observer, lambda: NOWHERE, None, 1.0)
+                nursery.start_soon(serve, listeners, routes.answer)
                 nursery.start_soon(observer.run)
                 served.set()
 

@@ -55,7 +55,9 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     )
     browser.until(f"{STATE} === 'warning warn'")  # a replica serves the slots, but a node is dead
     assert browser.run("return document.querySelector('#problems').className") != "pill good"
-    browser.until(f"{FINDINGS}.includes(arguments[0])", f"ctl cluster start {victim.port}")
+    browser.until(
+        f"{FINDINGS}.includes(arguments[0])", f"ctl cluster start --dir {ctl.directory} {victim.port}"
+    )
     assert "--forget" not in browser.run(f"return {FINDINGS}")
     assert "took over from its primary" in browser.text("#events")
     assert "slots moved" not in browser.text("#events")

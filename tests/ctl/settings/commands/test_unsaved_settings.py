@@ -80,7 +80,8 @@ def test_a_rollback_reports_evictions_at_a_node_that_has_joined_since(ctl: Any, 
     send(port + 1, "CONFIG SET maxmemory 100mb")
     send(port, "SETRANGE big 20000000 x")
     wait_until(lambda: send(port + 1, "DBSIZE") == 2)
-    assert "evict" in ctl("rollback", "--yes", "--unless-evicting", "--json", status=2)
+    assert "evict" in ctl("rollback", "--json", status=2)
+    assert "evict" in ctl.json("rollback", "--dry-run")["risks"][0]
     risks = ctl.json("rollback", "--yes")["risks"]
     assert {risk.split()[3] for risk in risks} == {f"127.0.0.1:{each}" for each in (port, port + 1)}
 
