@@ -201,7 +201,7 @@ async def _deploy(cluster: DeployedCluster, on_event: OnEvent) -> ClusterSnapsho
             if snapshot is None:
                 replicas = len(machines) - 1 if cluster.setup.one_shard else NODES_PER_MACHINE - 1
                 layout = plan_layout(await ask_empty(fleet, cluster.addresses), replicas)
-                layout = with_voters(layout, (), None, is_cache=False)
+                layout = with_voters(layout)
                 with trio.CancelScope(shield=True):  # it takes seconds, and cannot go on from halfway
                     snapshot = await join(layout, cluster.credentials, on_event, timeout_s=None)
             assert snapshot is not None

@@ -13,6 +13,7 @@ from ctl.core.commands.common import (
     credentials,
     credentials_options,
     directory_option,
+    is_typed,
     json_option,
     needs_directory,
     yes_option,
@@ -20,17 +21,9 @@ from ctl.core.commands.common import (
 from ctl.core.commands.durations import Duration
 from ctl.errors import UsageError
 from ctl.membership.commands.create_local import local_spec, make_local
-from ctl.membership.commands.create_options import (
-    DIRECTIVES,
-    CreateOptions,
-    CreateVerb,
-    cache_option,
-    is_given,
-)
+from ctl.membership.commands.create_options import DIRECTIVES, CreateOptions, CreateVerb, cache_option
 from ctl.membership.commands.create_running import make_of_running
-from ctl.membership.execute.create import (
-    STALL_S,
-)
+from ctl.membership.execute.create import STALL_S
 from ctl.slots.plan.one_shard import NODES, ONE_SHARD, PROXY_PORT
 from ctl.snapshot import Address
 from ctl.text import count
@@ -138,7 +131,7 @@ def command(
         local_options["nodes"], replicas = _shape(ctx, shards)
     if addresses:
         _reject_local_options(ctx, directives)
-        makes_cache = is_given(ctx, "cache")  # the variable is for new nodes only
+        makes_cache = is_typed("cache")  # the variable is for new nodes only
         opts = replace(opts, makes_cache=makes_cache, expects_cache=makes_cache or local_options["cache"])
         addresses += (witness,) if isinstance(witness, Address) else ()
         make_of_running(addresses, replicas, given, opts)
@@ -158,9 +151,9 @@ def _shape(ctx: click.Context, shards: int) -> tuple[int, int]:
         raise UsageError(
             f"--one-shard and --shards {shards} are mutually exclusive", "Give only one of them."
         )
-    nodes = len(ctx.params["addresses"]) or (ctx.params["nodes"] if is_given(ctx, "nodes") else 0)
+    nodes = len(ctx.params["addresses"]) or (ctx.params["nodes"] if is_typed("nodes") else 0)
     replicas = ctx.params["replicas"]
-    if nodes and not is_given(ctx, "replicas"):
+    if nodes and not is_typed("replicas"):
         replicas = max(0, nodes // shards - 1)
     needed = shards * (replicas + 1)
     if nodes not in (0, needed):
@@ -174,7 +167,7 @@ def _shape(ctx: click.Context, shards: int) -> tuple[int, int]:
 def _nodes_of_one_shard(ctx: click.Context) -> int:
     """The number of nodes, from --nodes or --replicas. Raises UsageError if they disagree."""
     implied = {"nodes": ctx.params["nodes"], "replicas": ctx.params["replicas"] + 1}
-    given = {nodes for name, nodes in implied.items() if is_given(ctx, name)}
+    given = {nodes for name, nodes in implied.items() if is_typed(name)}
     if len(given) > 1:
         raise UsageError("--one-shard has one more node than replicas", "Give only --nodes or --replicas.")
     return int(given.pop()) if given else NODES
@@ -188,7 +181,7 @@ def _check_witness(witness: str | Address | None, addresses: Sequence[Address]) 
 
 
 def _reject_local_options(ctx: click.Context, directives: list[str]) -> None:
-    given = [name for name in LOCAL_ONLY if is_given(ctx, name)]
+    given = [name for name in LOCAL_ONLY if is_typed(name)]
     if given or directives:
         option = f"--{given[0].replace('_', '-')}" if given else "directives after --"
         option = "--dir" if option == "--directory" else option

@@ -5,9 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from ctl.access.execute.missed_rotation import require_rotated
-from ctl.core.commands.common import (
-    run,
-)
+from ctl.core.commands.common import run
 from ctl.core.execute.connect.fleet import Credentials
 from ctl.core.plan.proxy import proxy_directives
 from ctl.core.plan.steps import Note
@@ -33,9 +31,7 @@ from ctl.membership.execute.create import (
     create_local,
     existing_local,
 )
-from ctl.roles.plan.modes import (
-    DURABLE_NOTE,
-)
+from ctl.roles.plan.modes import DURABLE_NOTE
 from ctl.slots.plan.one_shard import ONE_SHARD
 
 

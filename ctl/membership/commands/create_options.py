@@ -7,19 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import click
-from click.core import ParameterSource
 
-from ctl.core.commands.common import (
-    Decorated,
-    Verb,
-)
+from ctl.core.commands.common import Decorated, Verb
 from ctl.errors import UsageError
 from ctl.local.execute.node_conf import OWN_DIRECTIVES, Directive, unquoted
-from ctl.roles.plan.modes import (
-    cache_note,
-    mode_directives,
-    weakening_directive,
-)
+from ctl.roles.plan.modes import cache_note, mode_directives, weakening_directive
 from node.base.modes import CACHE_VARIABLE
 
 DIRECTIVES = "ctl.directives"
@@ -64,10 +56,6 @@ class CreateOptions:
 def cache_option(function: Decorated) -> Decorated:
     text = f"Acknowledge writes at once, although a failure may lose them.  [env var: {CACHE_VARIABLE}]"
     return click.option("--cache", is_flag=True, envvar=CACHE_VARIABLE, help=text)(function)
-
-
-def is_given(ctx: click.Context, name: str) -> bool:
-    return ctx.get_parameter_source(name) == ParameterSource.COMMANDLINE
 
 
 def check_host(host: str, directives: Sequence[Directive]) -> None:

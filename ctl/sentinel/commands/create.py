@@ -5,9 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import click
-from click.core import ParameterSource
 
-from ctl.core.commands.common import credentials, credentials_options, json_option, run
+from ctl.core.commands.common import credentials, credentials_options, is_typed, json_option, run
 from ctl.core.commands.durations import Duration
 from ctl.core.plan.steps import Note
 from ctl.core.render.formatting import plural
@@ -136,7 +135,7 @@ def command(
         notes,
         has_tls=cluster.credentials.tls is not None,
         has_password=cluster.credentials.password is not None,
-        named=ctx.get_parameter_source("directory") == ParameterSource.COMMANDLINE,
+        named=is_typed("directory"),
         as_json=as_json,
     )
 
@@ -152,8 +151,7 @@ def _check_options(name: str, sentinels: int, quorum: int | None, user: str | No
             f"a quorum of {quorum} cannot be reached by {plural(sentinels, 'sentinel')}",
             "Give a smaller --quorum.",
         )
-    given = click.get_current_context().get_parameter_source("user") == ParameterSource.COMMANDLINE
-    if user is not None and given:
+    if user is not None and is_typed("user"):
         raise UsageError(
             "--user is for servers that are already running",
             "New servers use the default user, with --password.",
