@@ -4,7 +4,7 @@
 //
 // A wish comes from the form, or from the buttons of an interrupted change. Only "Do this" runs its plan, and that
 // button never gets the focus by itself. A plan is withdrawn by Escape, by any change in the form, and when the
-// figures become old. A failure is shown until the troubles that came with it are over.
+// figures become old. A failure is shown until one of the troubles that it came with is over.
 
 import { ChangeForm } from "./change_form.js";
 import { answerButton, button, copyable, make, note, onSubmit, prose } from "./dom.js";
@@ -14,6 +14,7 @@ import { bytes, millis, plural } from "./words.js";
 export class Change {
   constructor(section, form, panel) {
     [this.section, this.panel, this.form] = [section, panel, new ChangeForm(form)];
+    this.troubles = [];
     this.enter("idle");
     onSubmit(form, () => this.ask(this.form.wish));
     form.addEventListener("input", () => this.dismiss());
@@ -28,7 +29,7 @@ export class Change {
   // Each call makes a new `state`, so a late reply can tell that its state is over.
   enter(phase, parts = [], more = {}) {
     const hadFocus = this.panel.contains(document.activeElement);
-    this.state = { phase, wasTroubled: this.isTroubled, ...more };
+    this.state = { phase, troubles: this.troubles, ...more };
     this.panel.replaceChildren(...parts);
     if (hadFocus) (parts.length ? this.panel : this.origin?.isConnected ? this.origin : this.form.button).focus();
     return this.state;
@@ -68,16 +69,16 @@ export class Change {
   show(look, isOld, isLost) {
     if (!this.allowed) return;
     this.form.show(look.nodes);
-    this.isTroubled = look.nodes.some((node) => node.health !== "ok") || look.changes.length > 0;
-    if (this.isTroubled) this.state.wasTroubled = true;
-    else if (this.state.wasTroubled && this.state.phase === "failed") this.dismiss();
+    const unwell = look.nodes.filter((node) => node.health !== "ok");
+    this.troubles = isOld ? ["old"] : [...unwell.map((node) => node.id), ...look.changes.map((change) => change.journal)];
+    if (this.state.phase === "failed" && !isOld && this.state.troubles.some((each) => !this.troubles.includes(each))) this.dismiss();
     const { phase, wish, asked, title } = this.state;
     const { running, stopping, outcome } = look.doing;
     const ended = outcome?.number ?? null;
     if (isLost && phase === "running") this.showRunning(title, "Outcome unknown");
     else if (!isLost && running) this.showRunning(running, stopping ? "Stopping after the current step" : "Running");
     else if (outcome && this.ended !== undefined && ended !== this.ended) this.enter(outcome.error ? "failed" : "done", report(outcome));
-    else if (phase === "question" && isOld) this.enter("idle", [note("The plan was withdrawn, because the cluster's state is unknown.")]);
+    else if (phase === "question" && isOld) this.enter("idle", [note("The plan was withdrawn, because the figures were out of date.")]);
     else if (asked && asked !== JSON.stringify([wish, this.form.wish])) this.dismiss();
     this.ended = ended;
   }

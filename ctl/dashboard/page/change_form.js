@@ -3,7 +3,7 @@
 
 import { arrange, make, set } from "./dom.js";
 
-const isPrimary = (node) => node.role === "primary";
+const [isPrimary, isReplica] = ["primary", "replica"].map((role) => (node) => node.role === role && node.health !== "failed");
 const text = (attributes) => (name) => make("input", { name, autocomplete: "off", ...attributes });
 const flag = (name) => make("input", { name, type: "checkbox", value: "yes" });
 const choice = (...values) => (name) => make("select", { name }, ...values.map((value) => new Option(value, value)));
@@ -20,7 +20,7 @@ const FORMS = {
     by: ["By", choice("slots", "keys", "memory", "ops")],
     "use-empty": ["Include empty primaries", flag],
   }],
-  failover: ["Fail over", { node: ["Replica to promote", nodes((node) => !isPrimary(node))] }],
+  failover: ["Fail over", { node: ["Replica to promote", nodes(isReplica)] }],
   "add-shard": ["Add a shard", { places: ["Machines or addresses (empty: automatic)", text()] }],
   "remove-shard": ["Remove a shard", { node: ["Its primary", nodes(isPrimary)] }],
   "add-node": ["Add a node", { address: ["Address (empty: start one)", text()], replica: ["As a replica", flag] }],

@@ -69,6 +69,20 @@ def test_a_connection_that_hangs_makes_the_page_stale(
 
 
 @pytest.mark.slow
+def test_an_error_goes_with_its_cause_although_a_node_stays_down(
+    ctl: Any, create: Any, browser: Any, dashboard: Any
+) -> None:
+    ctl("stop", str(create(2, 1) + 1))
+    browser.open(dashboard("--dir", str(ctl.directory), "--interval", "0.2", "--allow-changes"))
+    browser.choose(verb="rebalance")
+    dashboard.process.send_signal(signal.SIGSTOP)
+    browser.click("Show the plan")
+    browser.shows("#plan", "does not answer")
+    dashboard.process.send_signal(signal.SIGCONT)
+    browser.until("document.querySelector('#plan').innerText === ''")
+
+
+@pytest.mark.slow
 def test_the_nodes_of_a_stopped_cluster_are_unreachable(pair: Any, browser: Any, start: Any) -> None:
     pair("add-node", "--replica", "--yes")
     browser.open(url := start())

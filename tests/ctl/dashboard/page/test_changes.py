@@ -102,6 +102,7 @@ def test_holding_enter_runs_nothing_and_escape_dismisses_the_plan(small: Any, pa
     assert page.run("return [runs, document.activeElement.innerText]") == [[], "Show the plan"]
 
 
+@pytest.mark.slow
 def test_the_plan_is_that_of_the_form_as_it_is_now(small: Any, page: Any) -> None:
     page.choose(verb="set-config", name="maxmemory")
     page.focus("[name=value]")
@@ -128,6 +129,7 @@ def test_a_directive_can_be_set_to_empty(small: Any, page: Any) -> None:
     assert directive(small, "notify-keyspace-events") == {""}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("button", "plan", "outcome", "moved"),
     [("Undo it", "undo", "Undone", 0), ("Finish it", "finish", "Done", 7)],

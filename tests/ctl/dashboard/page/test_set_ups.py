@@ -49,7 +49,9 @@ def test_a_durable_cluster_fails_over_grows_and_shrinks(
     wait_until(lambda: browser.column("Slots").count("8,192") == 2)
     change(browser, "remove the shard", verb="remove-shard", node=f"127.0.0.1:{port + 3}")
     wait_until(lambda: browser.column("Slots") == ["16,384", "", ""])
+    browser.choose(verb="failover", node=f"127.0.0.1:{port + 2}")
     ctl("stop", str(port + 2))
+    browser.until("wish.elements.node.value === ''")
     wait_until(lambda: browser.column("In sync") == ["yes", "yes", "no"])
 
 
