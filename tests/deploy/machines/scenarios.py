@@ -102,7 +102,8 @@ def served_certificate(host: str, cacert: str) -> str:
 
 def test_life(machines: Machines) -> None:
     deploy, bring_data = lines_of("README.md")
-    assert lines_of("docs/operations.md")[0] == (deploy := f"{deploy} --metrics")
+    deploy += " --metrics"
+    assert lines_of("docs/operations.md")[0] == deploy
     assert "install Shoal on m3" in machines.ctl(f"{deploy} --dry-run")
     assert not (machines.home / "config").exists()
     deployed = machines.document(deploy)
