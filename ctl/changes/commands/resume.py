@@ -79,7 +79,8 @@ def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
 def show_remaining(opts: ChangeOptions, action: str, change: Change, steps: list[Step]) -> None:
     """Shows the steps to finish or to undo. A move may be partly done, so its cost is an upper bound."""
     lines = [
-        f"{action}: {step_title(step, change.roster)}"
+        ("" if isinstance(step, Move) else f"{action}: ")
+        + step_title(step, change.roster)
         + (f" (at most {cost(step.keys, step.size_bytes)})" if isinstance(step, Move) and step.keys else "")
         for step in steps
     ]

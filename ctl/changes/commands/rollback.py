@@ -23,7 +23,7 @@ from ctl.changes.commands.unfinished import (
     with_journal_passwords,
 )
 from ctl.changes.execute.change import rollback
-from ctl.changes.plan.change import undo_of
+from ctl.changes.plan.change import Move, undo_of
 from ctl.changes.render.change import print_plan
 from ctl.core.commands.common import Verb, confirm, maxmemory_option
 from ctl.core.render.console import stderr
@@ -54,11 +54,13 @@ def undo(opts: ChangeOptions) -> None:
     risks = [f"After the rollback, {each}" for each in outgrown_limits(opts, found.change, backward=True)]
     if risks and opts.as_json and not (opts.yes or opts.dry_run):
         raise UsageError(risks[0], "To go on anyway, run `ctl cluster rollback --yes`.")
-    if found.change.verb == "set-config":  # the plan's own risks are those of the new values
-        found = replace(found, change=replace(found.change, risks=tuple(risks)))
+    found = replace(found, change=replace(found.change, risks=tuple(risks)))  # not those of going on
     if opts.dry_run:
         begun = [found.change.steps[number] for number in sorted(found.begun, reverse=True)]
-        show_remaining(opts, "undo", found.change, [step for step in begun if undo_of(step)])
+        undoing = [
+            (undo_of(step) if isinstance(step, Move) else None) or step for step in begun if undo_of(step)
+        ]
+        show_remaining(opts, "undo", found.change, undoing)
         return
     if not opts.as_json:
         print_plan(stderr(), found.change)

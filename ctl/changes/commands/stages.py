@@ -7,35 +7,57 @@ from dataclasses import replace
 
 from ctl.changes.commands.change import ChangeOptions, Planner, planned
 from ctl.changes.execute.change import require_lockable, run_change
+from ctl.changes.plan.change import Move
 from ctl.core.commands.common import ClusterTarget, confirm, run
 from ctl.core.render import json_output
 from ctl.core.render.cluster import print_status
 from ctl.core.render.console import say, stdout
 from ctl.core.render.progress import progress_with_notes
-from ctl.errors import CtlError
+from ctl.errors import CtlError, StoppedByUserError
 from ctl.local.execute.cluster import load
+from ctl.text import count
 
 Stage = Callable[[ChangeOptions], Planner]
 
 
 def agree(
-    title: str, steps: Iterable[str], risks: Sequence[str], *, dry_run: bool, yes: bool, as_json: bool
+    title: str,
+    steps: Iterable[str],
+    risks: Sequence[str],
+    *,
+    dry_run: bool,
+    yes: bool,
+    as_json: bool,
+    moves: Sequence[Move] = (),
 ) -> bool:
     """Shows a plan without its empty steps, and asks. False for a dry run. Raises CtlError."""
+    slots, keys = sum(len(each.slots) for each in moves), sum(each.keys or 0 for each in moves)
     plan = [step for step in steps if step]
     if not as_json:
         numbered = [f"{number:>3}  {step}" for number, step in enumerate(plan, 1)]
-        say("\n".join([title, *numbered, *risks]), err=not dry_run)
+        total = f"     in all {count(slots, 'slot')}, {count(keys, 'key')}"
+        say("\n".join([title, *numbered, *[total] * bool(moves), *risks]), err=not dry_run)
     elif dry_run:
-        say(json_output.text({"title": title, "plan": [*plan], "risks": [*risks], "done": False}))
+        say(
+            json_output.text(
+                {"title": title, "plan": [*plan], "risks": [*risks], "done": False}
+                | {"slots": slots, "keys": keys}
+            )
+        )
     if not dry_run:
         confirm("Do this?", yes=yes, as_json=as_json)
     return not dry_run
 
 
-def may_begin(opts: ChangeOptions, title: str, steps: Iterable[str], risks: Sequence[str] = ()) -> bool:
+def may_begin(
+    opts: ChangeOptions,
+    title: str,
+    steps: Iterable[str],
+    risks: Sequence[str] = (),
+    moves: Sequence[Move] = (),
+) -> bool:
     run(lambda: require_lockable(opts.location))
-    return agree(title, steps, risks, dry_run=opts.dry_run, yes=opts.yes, as_json=opts.as_json)
+    return agree(title, steps, risks, dry_run=opts.dry_run, yes=opts.yes, as_json=opts.as_json, moves=moves)
 
 
 def run_stages(opts: ChangeOptions, stages: Sequence[Stage]) -> list[str]:
@@ -46,6 +68,8 @@ def run_stages(opts: ChangeOptions, stages: Sequence[Stage]) -> list[str]:
             try:
                 if (change := planned(opts, stage(opts))).steps:
                     run(lambda: run_change(opts.location, change, on_event))  # noqa: B023
+            except KeyboardInterrupt:
+                raise StoppedByUserError("interrupted", "Repeat the command to finish it.") from None
             except CtlError as error:
                 again = "" if stage is stages[-1] and "resume" in error.hint else "Then repeat the command."
                 raise CtlError(error.text, f"{error.hint} {again}".strip(), status=error.status) from error

@@ -25,12 +25,12 @@ OTHER_OPTIONS = {
 }
 """What redis-cli and others call our options."""
 REMOVED_OPTIONS = {
-    "--durable": "Clusters are durable by default. To make every write wait for a replica, add "
-    "`--node-option min-replicas-to-acknowledge=1`.",
-    "--write-alone": "The survivor of two nodes writes alone by default. For larger shards, add "
-    "`--node-option min-replicas-policy=shrink`.",
-    "--voters": "A durable cluster names its voters. For a cache, run `ctl cluster voters --auto` later.",
-    "--no-voters": "Give --cache, and run `ctl cluster voters --primaries` later.",
+    "--durable": "Clusters are durable by default. To make every write wait for replicas, set the directive "
+    "min-replicas-to-acknowledge to half their number, rounded up.",
+    "--write-alone": "The survivor of two nodes writes alone by default. For larger shards, set the "
+    "directive min-replicas-policy to shrink.",
+    "--voters": "A durable cluster names its voters. In a running cache, `ctl cluster voters --auto` does.",
+    "--no-voters": "Give --cache. In a running cluster, `ctl cluster voters --primaries` drops the voters.",
 }
 """What replaces the options that --cache and the durable default have made needless."""
 

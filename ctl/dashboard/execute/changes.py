@@ -172,7 +172,7 @@ class ChangeLauncher:
     async def _carry_out(self, plan: Plan) -> None:
         if plan.args[0] not in UNSAVED:
             document = await self._call(["apply", str(self._file)], "--yes")
-        elif (again := await self._call(plan.args, "--dry-run")) == plan.document:
+        elif _steps_of(again := await self._call(plan.args, "--dry-run")) == _steps_of(plan.document):
             document = await self._call(plan.args, "--yes")
         else:
             document = again if "error" in again else OUTDATED
@@ -234,3 +234,8 @@ def document_of(printed: bytes) -> Mapping[str, Any]:
         "error": "it exited without a message",
         "hint": "Its messages are in the terminal of the dashboard.",
     }
+
+
+def _steps_of(document: Mapping[str, Any]) -> dict[str, Any]:
+    """A plan without its number of keys, which clients change all the time."""
+    return {name: value for name, value in document.items() if name != "keys"}

@@ -43,9 +43,10 @@ function showTotals(look) {
   byId("no-info").hidden = !look.lacks_info;
   for (const part of document.querySelectorAll("[data-needs-info]")) part.hidden = look.lacks_info;
   total("ops/s", stream.doubt ? "?" : count(sum("ops_per_s", primaries.map((node) => look.figures[node.id] ?? {}))));
-  total("keys", count(sum("keys", primaries)));
-  total("memory", bytes(sum("memory_bytes", primaries)));
-  total("clients", count(sum("clients", primaries)));
+  const least = primaries.some((node) => node.slot_count && node.keys == null) ? "≥ " : "";
+  total("keys", least + count(sum("keys", primaries)));
+  total("memory", least + bytes(sum("memory_bytes", primaries)));
+  total("clients", least + count(sum("clients", primaries)));
   total("nodes", count(look.nodes.length));
   if (!look.lacks_info) total("mode", look.mode);
   if (look.last_backup) total("last backup", `${span(look.last_backup.age_s)} ago`);

@@ -29,7 +29,7 @@ from ctl.machines.execute import certificates, install, record
 from ctl.machines.execute.checks import check_machines
 from ctl.machines.execute.nodes import require_answers, update_services
 from ctl.machines.execute.record import DeployedCluster
-from ctl.machines.plan import BACKUP_MACHINES, FIRST_PORT, MACHINES_MIN, NODES_PER_MACHINE, Setup
+from ctl.machines.plan import BACKUP_MACHINES, FIRST_PORT, MACHINES_MIN, NODES_PER_MACHINE, READY_PORT, Setup
 from ctl.membership.commands.create_options import DIRECTIVES, CreateVerb
 from ctl.membership.execute.create import STALL_S, ask_empty, find_existing, join
 from ctl.membership.plan.create import plan_layout, with_voters
@@ -37,6 +37,7 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.text import count, listed
 
 _FILE = click.Path(exists=True, dir_okay=False)
+AS_CACHE = "cache yes"
 _REPEAT = "Repeat the command to go on."
 
 
@@ -56,7 +57,7 @@ def _host(text: str) -> str:
     "deploy",
     cls=CreateVerb,
     example="ctl cluster deploy 10.0.0.1 10.0.0.2 10.0.0.3",
-    usual="--cluster --address --balancer --backups --one-shard --dry-run",
+    usual="--cluster --address --balancer --backups --cache --one-shard --dry-run",
 )
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
 @click.option(
@@ -68,6 +69,7 @@ def _host(text: str) -> str:
 @click.option("--balancer", type=_host, metavar="HOST", help="Your load balancer, in place of --address.")
 @click.option("--backups", is_flag=True, help=f"Back up every night, to {BACKUP_MACHINES} of the machines.")
 @click.option("--metrics", is_flag=True, help="Serve metrics, without a password, on ports from 9121.")
+@click.option("--cache", is_flag=True, help="Acknowledge writes at once, although a failure may lose them.")
 @click.option("--one-shard", is_flag=True, help="Take any keys, like a single server: one node per machine.")
 @click.option("--cert", type=_FILE, help="Your own certificate, for the IP addresses of all machines.")
 @click.option("--key", type=_FILE, help="The key of --cert.")
@@ -85,6 +87,7 @@ def command(
     balancer: str | None,
     backups: bool,
     metrics: bool,
+    cache: bool,
     one_shard: bool,
     cert: str | None,
     key: str | None,
@@ -112,7 +115,7 @@ def command(
         )
     if address and balancer:
         raise UsageError("--address and --balancer are mutually exclusive", "Give only one of them.")
-    directives = _directives(ctx.meta.get(DIRECTIVES, []))
+    directives = (*_directives(ctx.meta.get(DIRECTIVES, [])), *[AS_CACHE] * cache)
     setup = Setup(one_shard, str(address or ""), metrics, backups, directives, balancer or "")
     is_new = name not in record.names()
     cluster = DeployedCluster(name, secrets.token_urlsafe(24), setup, ()) if is_new else record.load(name)
@@ -182,6 +185,7 @@ def _plan(cluster: DeployedCluster, *, is_new: bool, has_own: bool) -> list[str]
         *(f"install Shoal on {m.name}, and start {listed(map(str, m.addresses))}" for m in machines),
         f"form {shards}, with the copies of each on different machines" * (not cluster.is_formed),
         f"keep {setup.address} on a machine that can serve" * bool(setup.address),
+        f"answer {setup.balancer}'s health checks on port {READY_PORT}" * bool(setup.balancer),
         f"back up every night to {listed(m.name for m in machines[:BACKUP_MACHINES])}" * setup.backups,
     ]
 
@@ -201,7 +205,7 @@ async def _deploy(cluster: DeployedCluster, on_event: OnEvent) -> ClusterSnapsho
             if snapshot is None:
                 replicas = len(machines) - 1 if cluster.setup.one_shard else NODES_PER_MACHINE - 1
                 layout = plan_layout(await ask_empty(fleet, cluster.addresses), replicas)
-                layout = with_voters(layout)
+                layout = with_voters(layout, is_cache=AS_CACHE in cluster.setup.directives)
                 with trio.CancelScope(shield=True):  # it takes seconds, and cannot go on from halfway
                     snapshot = await join(layout, cluster.credentials, on_event, timeout_s=None)
             assert snapshot is not None

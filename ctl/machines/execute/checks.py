@@ -20,7 +20,9 @@ from ctl.machines.plan import (
     METRICS_OFFSET,
     NODES_PER_MACHINE,
     PROXY_PORT,
+    READY_PORT,
     Machine,
+    Setup,
 )
 
 _PROGRAMS = ("systemctl", "useradd", "tar", "ip", "ss", PYTHON)
@@ -85,20 +87,21 @@ async def _check(cluster: DeployedCluster, name: str) -> Machine:
     if address and not facts["interface"]:
         raise CtlError(f"{address} is not in a network of {name}", "--address takes a free address there.")
     if not (cluster.find(facts["ip"]) and facts["owner"] == owner_of(cluster)):
-        _require_unused(name, facts, has_metrics=cluster.setup.metrics)
+        _require_unused(name, facts, setup=cluster.setup)
     return Machine(name, facts["ip"])
 
 
-def _require_unused(name: str, facts: dict[str, str], *, has_metrics: bool) -> None:
+def _require_unused(name: str, facts: dict[str, str], *, setup: Setup) -> None:
     if facts["files"]:
         raise CtlError(
             f"{name} has {facts['files']} from another installation",
             "ctl never overwrites one. Remove it first.",
         )
-    offsets = (0, BUS_OFFSET, *((METRICS_OFFSET,) if has_metrics else ()))
+    offsets = (0, BUS_OFFSET, *((METRICS_OFFSET,) if setup.metrics else ()))
     needed = {
         PROXY_PORT,
         *(FIRST_PORT + at + offset for at in range(NODES_PER_MACHINE) for offset in offsets),
     }
+    needed |= {READY_PORT} if setup.balancer else set()
     if taken := needed.intersection(map(int, facts["ports"].split())):
         raise CtlError(f"port {min(taken)} of {name} is in use", "Stop the program that has it.")

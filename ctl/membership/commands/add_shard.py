@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -10,7 +11,7 @@ import click
 
 from ctl.changes.commands.change import ChangeOptions, Planner, build, stage_options
 from ctl.changes.commands.stages import Stage, may_begin, report, run_stages
-from ctl.changes.plan.change import Change, Step
+from ctl.changes.plan.change import Change, Roster, Step
 from ctl.core.commands.addresses import address
 from ctl.core.commands.common import Verb, maxmemory_option, run
 from ctl.core.execute.connect.fleet import Fleet
@@ -30,11 +31,13 @@ from ctl.membership.plan.shards import (
     usual_copies,
 )
 from ctl.settings.plan import plan_set_config
-from ctl.slots.plan.moves import require_stable_slots
+from ctl.slots.execute.estimate import MoveCosts, costs_of
+from ctl.slots.plan.moves import require_stable_slots, risks_of
 from ctl.slots.plan.one_shard import ONE_SHARD, turning_off
-from ctl.slots.plan.rebalance import plan_rebalance, shares_of
+from ctl.slots.plan.rebalance import WeightedPrimary, plan_rebalance, shares_of
 from ctl.snapshot import Address, ClusterSnapshot, Member
-from ctl.text import listed
+from ctl.text import count, listed
+from gossip.slots import SlotSet
 
 Place = Address | Machine | None
 """A running node, a machine that is to start one, or this machine."""
@@ -67,16 +70,22 @@ def command(places: tuple[str, ...], replicas: int | None, **options: Any) -> No
     copies = len(places) or (usual_copies(snapshot) if replicas is None else replicas + 1)
     wanted = _places(opts, snapshot, places, copies, begun)
     machines = [each for each in wanted if isinstance(each, Machine)]
+    costs, names = run(lambda: _expected_moves(opts, snapshot)), Roster.of(snapshot).name
+    moves = [replace(each, target="") for each in costs.moves]
     steps = [
         f"turn {ONE_SHARD} off" * snapshot.is_one_shard,
         *(
             f"add {_words(each)} as {'a replica' if begun or at else 'the primary'}"
             for at, each in enumerate(wanted)
         ),
-        f"move its share of the slots to {begun[0].name if begun else 'it'}",
+        *(f"move {count(len(each.slots), 'slot')} from {names(each.source)} to it" for each in moves),
     ]
-    risks = [*turning_off(snapshot, "no"), *_crowding(snapshot, machines)]
-    if not may_begin(opts, "add a shard", steps, risks):
+    risks = [
+        *turning_off(snapshot, "no"),
+        *risks_of(snapshot, moves, atomic=costs.atomic),
+        *_crowding(snapshot, machines),
+    ]
+    if not may_begin(opts, "add a shard", steps, risks, moves):
         return
     if deployed := opts.where.deployed:
         run(lambda: add_machines(deployed, machines))
@@ -85,6 +94,14 @@ def command(places: tuple[str, ...], replicas: int | None, **options: Any) -> No
     if deployed:
         run(lambda: update_services(deployed))
     report(opts, "add a shard", notes)
+
+
+async def _expected_moves(opts: ChangeOptions, snapshot: ClusterSnapshot) -> MoveCosts:
+    """Those to a primary that has no ID yet, for which each source stands in. Planned again later."""
+    shares = (*shares_of(snapshot, {}, use_empty=False), WeightedPrimary("", SlotSet(), 1.0))
+    moves = plan_rebalance(snapshot, shares, None, threshold_percent=0)
+    async with opts.where.fleet() as fleet:
+        return await costs_of(fleet, snapshot, [replace(each, target=each.source) for each in moves])
 
 
 def _places(

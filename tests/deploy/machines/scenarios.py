@@ -191,11 +191,12 @@ def test_failures_and_one_shard(machines: Machines) -> None:
     own = authority.issue_cert(*map(address, (1, 2, 3, 4)))
     own.private_key_and_cert_chain_pem.write_to_path(machines.home / "own.pem")
     files = "--cert own.pem --key own.pem --cacert ca.crt"
-    deploy = f"cluster deploy m1 m2 m3 --one-shard --balancer {address(3)} {files}"
+    deploy = f"cluster deploy m1 m2 m3 --cache --one-shard --balancer {address(3)} {files}"
     failure = machines.ctl(f"{deploy} --yes -- --maxmemroy 1gb", status=1)
     assert "cannot start the nodes on m1: >>> 'maxmemroy 1gb'" in failure
     assert not machines.run(1, "ss -Hltn sport != :22")
     deployed = machines.document(deploy)
+    assert deployed["mode"] == "cache"
     writer = Writer(deployed)
     assert "must change to" in machines.ctl(f"cluster replace-machine m2 {address(4)} {MAIN}")
     assert not machines.run(2, "ls -d /etc/shoal 2> /dev/null; true")

@@ -21,7 +21,9 @@ def sizes(status: dict[str, Any]) -> list[tuple[int, int]]:
 def test_a_repeated_command_finishes_the_shard_that_it_began(ctl: Any, create: Callable[..., int]) -> None:
     first = create(4, 1)
     ctl("add-node", "--yes")
-    assert "add a node as a replica" in ctl("add-shard", "--dry-run")
+    plan = ctl.json("add-shard", "--dry-run")
+    assert (plan["plan"][0], plan["slots"]) == ("add a node as a replica", 5461)
+    assert plan["plan"][1].endswith(f" slots from 127.0.0.1:{first} to it")
     assert sizes(ctl.json("add-shard", "--yes")) == [(5461, 1), (5461, 1), (5462, 1)]
     assert sizes(ctl.json("remove-shard", str(first + 5), "--yes")) == [(8192, 1), (8192, 1)]
     assert len(ctl.cluster.nodes) == 4
