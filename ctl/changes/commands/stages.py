@@ -38,12 +38,8 @@ def agree(
         total = f"     in all {count(slots, 'slot')}, {count(keys, 'key')}"
         say("\n".join([title, *numbered, *[total] * bool(moves), *risks]), err=not dry_run)
     elif dry_run:
-        say(
-            json_output.text(
-                {"title": title, "plan": [*plan], "risks": [*risks], "done": False}
-                | {"slots": slots, "keys": keys}
-            )
-        )
+        moved = {"slots": slots, "keys": keys}
+        say(json_output.text({"title": title, "plan": plan, "risks": risks, "done": False, **moved}))
     if not dry_run:
         confirm("Do this?", yes=yes, as_json=as_json)
     return not dry_run

@@ -177,7 +177,7 @@ class Dashboard:
                     current.get,
                     changer if self.allow_changes else None,
                     self.interval_s,
-                    keys if self.show_values else None,
+                    keys=keys if self.show_values else None,
                 )
                 listeners = await _listen(self.host, self.port)
                 nursery.start_soon(partial(serve, listeners, site.answer, tls=self.tls, body_max=BODY_MAX))

@@ -47,6 +47,7 @@ class DashboardRoutes:
         where: Callable[[], ClusterTarget],
         changer: ChangeLauncher | None,
         interval_s: float,
+        *,
         keys: KeyRoutes | None = None,
     ) -> None:
         self._access = access

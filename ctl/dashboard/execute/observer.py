@@ -163,7 +163,7 @@ class ClusterObserver:
             ),
         )
         answered_s = self.look.answered_s if now.silent else time.monotonic()
-        return PollResult(number, before, now, happened, found, under_way, trouble, answered_s)
+        return PollResult(number, before, now, happened, found, under_way, trouble, answered_s=answered_s)
 
     def _under_way(self, now: Sample) -> tuple[list[ChangeProgress], str]:
         """The unfinished changes in this machine's journals, and an error text if they cannot be read."""

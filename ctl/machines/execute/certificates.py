@@ -24,7 +24,11 @@ _PEM = serialization.Encoding.PEM
 
 def make_authority(cluster: DeployedCluster) -> None:
     key, name = ec.generate_private_key(ec.SECP256R1()), _name(f"Shoal {cluster.name} CA")
-    usage = x509.KeyUsage(False, False, False, False, False, True, True, False, False)  # signs certificates
+    usage = x509.KeyUsage(
+        key_cert_sign=True, crl_sign=True, digital_signature=False, content_commitment=False,
+        key_encipherment=False, data_encipherment=False, key_agreement=False, encipher_only=False,
+        decipher_only=False,
+    )  # fmt: skip
     builder = (
         _builder(name, name, key, AUTHORITY_DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
