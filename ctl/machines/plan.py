@@ -15,6 +15,7 @@ from ctl.text import listed
 FIRST_PORT, PROXY_PORT, READY_PORT = 7000, 7379, 7380
 METRICS_OFFSET, BUS_OFFSET = 2121, 10_000
 MACHINES_MIN = 3
+AS_CACHE = "cache yes"
 NODES_PER_MACHINE = 2
 """As many as fit into the default `maxmemory`, with room for snapshots and buffers."""
 BACKUP_MACHINES = 2
@@ -49,6 +50,14 @@ class Setup:
     backups: bool = False
     directives: tuple[str, ...] = ()
     balancer: str = ""
+
+    @property
+    def is_cache(self) -> bool:
+        return AS_CACHE in self.directives
+
+    @property
+    def other_directives(self) -> tuple[str, ...]:
+        return tuple(each for each in self.directives if each != AS_CACHE)
 
     @property
     def host(self) -> str:

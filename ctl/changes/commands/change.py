@@ -207,7 +207,7 @@ def planned(opts: ChangeOptions, planner: Planner) -> Change:
             require_own_addresses(snapshot.members)
             return await planner(deployment.fleet, snapshot)
 
-    return run(plan)
+    return run(plan, has_sequel=True)
 
 
 def propose(opts: ChangeOptions, change: Change) -> None:

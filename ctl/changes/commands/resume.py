@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -15,7 +16,7 @@ from ctl.changes.commands.change import (
     run_and_report,
     run_options,
 )
-from ctl.changes.commands.stages import agree
+from ctl.changes.commands.stages import show_steps
 from ctl.changes.commands.unfinished import (
     find_unfinished,
     nothing_unfinished,
@@ -76,7 +77,7 @@ def resume_change(opts: ChangeOptions, *, no_rewrite: bool) -> None:
     run_and_report(opts, lambda on_event: resume(opts.location, found, on_event))
 
 
-def show_remaining(opts: ChangeOptions, action: str, change: Change, steps: list[Step]) -> None:
+def show_remaining(opts: ChangeOptions, action: str, change: Change, steps: Sequence[Step]) -> None:
     """Shows the steps to finish or to undo. A move may be partly done, so its cost is an upper bound."""
     lines = [
         ("" if isinstance(step, Move) else f"{action}: ")
@@ -84,7 +85,7 @@ def show_remaining(opts: ChangeOptions, action: str, change: Change, steps: list
         + (f" (at most {cost(step.keys, step.size_bytes)})" if isinstance(step, Move) and step.keys else "")
         for step in steps
     ]
-    agree(f"{action}: {change.title}", lines, change.risks, dry_run=True, yes=False, as_json=opts.as_json)
+    show_steps(f"{action}: {change.title}", lines, change.risks, dry_run=opts.dry_run, as_json=opts.as_json)
 
 
 def _without_rewrites(change: Change) -> Change:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -23,11 +24,11 @@ from ctl.changes.commands.unfinished import (
     with_journal_passwords,
 )
 from ctl.changes.execute.change import rollback
-from ctl.changes.plan.change import Move, undo_of
-from ctl.changes.render.change import print_plan
-from ctl.core.commands.common import Verb, confirm, maxmemory_option
-from ctl.core.render.console import stderr
+from ctl.changes.execute.journal.journal import UnfinishedChange
+from ctl.changes.plan.change import Change, Move, undo_of
+from ctl.core.commands.common import Verb, confirm, maxmemory_option, run
 from ctl.errors import UsageError
+from ctl.slots.plan.moves import risks_of
 
 
 @click.command("rollback", cls=Verb, example="ctl cluster rollback")
@@ -54,15 +55,23 @@ def undo(opts: ChangeOptions) -> None:
     risks = [f"After the rollback, {each}" for each in outgrown_limits(opts, found.change, backward=True)]
     if risks and opts.as_json and not (opts.yes or opts.dry_run):
         raise UsageError(risks[0], "To go on anyway, run `ctl cluster rollback --yes`.")
-    found = replace(found, change=replace(found.change, risks=tuple(risks)))  # not those of going on
+    undoing = _undoing(opts, found, risks)
+    if opts.dry_run or not opts.as_json:
+        show_remaining(opts, "undo", undoing, undoing.steps)
     if opts.dry_run:
-        begun = [found.change.steps[number] for number in sorted(found.begun, reverse=True)]
-        undoing = [
-            (undo_of(step) if isinstance(step, Move) else None) or step for step in begun if undo_of(step)
-        ]
-        show_remaining(opts, "undo", found.change, undoing)
         return
-    if not opts.as_json:
-        print_plan(stderr(), found.change)
     confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)
     run_and_report(opts, lambda on_event: rollback(opts.location, found, on_event))
+
+
+def _undoing(opts: ChangeOptions, found: UnfinishedChange, risks: Sequence[str]) -> Change:
+    """The begun steps, last first, with moves reversed, and with the risks of going back. Raises CtlError."""
+    change = found.change
+    begun = [change.steps[number] for number in sorted(found.begun, reverse=True)]
+    steps = (back if isinstance(back, Move) else step for step in begun if (back := undo_of(step)))
+    undoing = replace(change, steps=tuple(steps))
+    if undoing.moves:
+        risks = [*risks_of(run(opts.location.look), undoing.moves, atomic=found.atomic), *risks]
+    if undoing.restarts:  # which harm clients alike in both directions
+        risks = [*change.risks, *risks]
+    return replace(undoing, risks=tuple(risks))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from ctl.changes.commands.change import ChangeOptions, Planner, planned
 from ctl.changes.execute.change import require_lockable, run_change
@@ -30,7 +31,23 @@ def agree(
     as_json: bool,
     moves: Sequence[Move] = (),
 ) -> bool:
-    """Shows a plan without its empty steps, and asks. False for a dry run. Raises CtlError."""
+    """Shows a plan, and asks. False for a dry run. Raises CtlError."""
+    show_steps(title, steps, risks, dry_run=dry_run, as_json=as_json, moves=moves)
+    if not dry_run:
+        confirm("Do this?", yes=yes, as_json=as_json)
+    return not dry_run
+
+
+def show_steps(
+    title: str,
+    steps: Iterable[str],
+    risks: Sequence[str],
+    *,
+    dry_run: bool,
+    as_json: bool,
+    moves: Sequence[Move] = (),
+) -> None:
+    """Leaves out empty steps. JSON shows a plan only in a dry run."""
     slots, keys = sum(len(each.slots) for each in moves), sum(each.keys or 0 for each in moves)
     plan = [step for step in steps if step]
     if not as_json:
@@ -40,9 +57,6 @@ def agree(
     elif dry_run:
         moved = {"slots": slots, "keys": keys}
         say(json_output.text({"title": title, "plan": plan, "risks": risks, "done": False, **moved}))
-    if not dry_run:
-        confirm("Do this?", yes=yes, as_json=as_json)
-    return not dry_run
 
 
 def may_begin(
@@ -52,7 +66,7 @@ def may_begin(
     risks: Sequence[str] = (),
     moves: Sequence[Move] = (),
 ) -> bool:
-    run(lambda: require_lockable(opts.location))
+    run(lambda: require_lockable(opts.location), has_sequel=True)
     return agree(title, steps, risks, dry_run=opts.dry_run, yes=opts.yes, as_json=opts.as_json, moves=moves)
 
 
@@ -63,7 +77,10 @@ def run_stages(opts: ChangeOptions, stages: Sequence[Stage]) -> list[str]:
             opts = refreshed(opts)
             try:
                 if (change := planned(opts, stage(opts))).steps:
-                    run(lambda: run_change(opts.location, change, on_event))  # noqa: B023
+                    run(
+                        partial(run_change, opts.location, change, on_event),
+                        has_sequel=stage is not stages[-1],
+                    )
             except KeyboardInterrupt:
                 raise StoppedByUserError("interrupted", "Repeat the command to finish it.") from None
             except CtlError as error:

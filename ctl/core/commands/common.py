@@ -471,21 +471,25 @@ async def look(where: ClusterTarget, *, patience_s: float | None = None) -> Clus
 
 
 def run[Result](
-    function: Callable[[], Awaitable[Result]], *, ends: Sequence[signal.Signals] = (signal.SIGINT,)
+    function: Callable[[], Awaitable[Result]],
+    *,
+    ends: Sequence[signal.Signals] = (signal.SIGINT,),
+    has_sequel: bool = False,
 ) -> Result:
     """Runs the asynchronous part of a verb. Exceptions are unwrapped from their groups.
 
     Ctrl-C, or another signal in `ends`, cancels `function`. It therefore takes effect only at an await, never
     between two lines that belong together. This raises KeyboardInterrupt, unless `function` turns the
-    cancellation into a CtlError.
+    cancellation into a CtlError. If `function` finishes anyway, its result stands. With `has_sequel`, the
+    verb has more to do, and is stopped then too.
     """
     allow_connections()
     with as_ctl_errors():
-        return trio.run(_interruptible, function, ends)
+        return trio.run(_interruptible, function, ends, has_sequel)
 
 
 async def _interruptible[Result](
-    function: Callable[[], Awaitable[Result]], ends: Sequence[signal.Signals]
+    function: Callable[[], Awaitable[Result]], ends: Sequence[signal.Signals], has_sequel: bool
 ) -> Result:
     results: list[Result] = []
     if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # nohup
@@ -506,7 +510,7 @@ async def _interruptible[Result](
             with scope:
                 results.append(await function())
             nursery.cancel_scope.cancel()
-    if not results:
+    if not results or (has_sequel and scope.cancel_called):
         raise KeyboardInterrupt
     return results[0]
 

@@ -42,8 +42,9 @@ function showTotals(look) {
   const primaries = look.nodes.filter((node) => node.role === "primary");
   byId("no-info").hidden = !look.lacks_info;
   for (const part of document.querySelectorAll("[data-needs-info]")) part.hidden = look.lacks_info;
-  total("ops/s", stream.doubt ? "?" : count(sum("ops_per_s", primaries.map((node) => look.figures[node.id] ?? {}))));
   const least = primaries.some((node) => node.slot_count && node.keys == null) ? "≥ " : "";
+  const figures = primaries.map((node) => look.figures[node.id] ?? {});
+  total("ops/s", stream.doubt ? "?" : least + count(sum("ops_per_s", figures)));
   total("keys", least + count(sum("keys", primaries)));
   total("memory", least + bytes(sum("memory_bytes", primaries)));
   total("clients", least + count(sum("clients", primaries)));

@@ -29,7 +29,15 @@ from ctl.machines.execute import certificates, install, record
 from ctl.machines.execute.checks import check_machines
 from ctl.machines.execute.nodes import require_answers, update_services
 from ctl.machines.execute.record import DeployedCluster
-from ctl.machines.plan import BACKUP_MACHINES, FIRST_PORT, MACHINES_MIN, NODES_PER_MACHINE, READY_PORT, Setup
+from ctl.machines.plan import (
+    AS_CACHE,
+    BACKUP_MACHINES,
+    FIRST_PORT,
+    MACHINES_MIN,
+    NODES_PER_MACHINE,
+    READY_PORT,
+    Setup,
+)
 from ctl.membership.commands.create_options import DIRECTIVES, CreateVerb
 from ctl.membership.execute.create import STALL_S, ask_empty, find_existing, join
 from ctl.membership.plan.create import plan_layout, with_voters
@@ -37,7 +45,6 @@ from ctl.snapshot import ClusterSnapshot
 from ctl.text import count, listed
 
 _FILE = click.Path(exists=True, dir_okay=False)
-AS_CACHE = "cache yes"
 _REPEAT = "Repeat the command to go on."
 
 
@@ -163,14 +170,17 @@ def _repeated(cluster: DeployedCluster, ips: list[str], setup: Setup, cert: str 
         "--balancer": setup.balancer not in ("", before.balancer),
         "--metrics": setup.metrics > before.metrics,
         "--cert": cert and not cluster.has_own_certificate,
-        "directives": cluster.is_formed and setup.directives not in ((), before.directives),
+        "--cache": setup.is_cache > before.is_cache,
+        "directives": cluster.is_formed and setup.other_directives not in ((), before.other_directives),
     }
     if changed := [name for name, differs in is_changed.items() if differs]:
         raise UsageError(
             f"{cluster.name} is deployed already, so {changed[0]} cannot be given now",
             f"`ctl cluster set-config {option}` sets directives. To start over, destroy it first.",
         )
-    directives = before.directives if cluster.is_formed else setup.directives
+    directives = (
+        before.directives if cluster.is_formed else (*setup.other_directives, *[AS_CACHE] * before.is_cache)
+    )
     return replace(
         cluster, setup=replace(before, backups=before.backups or setup.backups, directives=directives)
     )
@@ -184,6 +194,7 @@ def _plan(cluster: DeployedCluster, *, is_new: bool, has_own: bool) -> list[str]
         f"make {secured}, kept in {cluster.directory}" * is_new,
         *(f"install Shoal on {m.name}, and start {listed(map(str, m.addresses))}" for m in machines),
         f"form {shards}, with the copies of each on different machines" * (not cluster.is_formed),
+        "make it a cache, which may lose acknowledged writes" * (setup.is_cache and not cluster.is_formed),
         f"keep {setup.address} on a machine that can serve" * bool(setup.address),
         f"answer {setup.balancer}'s health checks on port {READY_PORT}" * bool(setup.balancer),
         f"back up every night to {listed(m.name for m in machines[:BACKUP_MACHINES])}" * setup.backups,
@@ -205,7 +216,7 @@ async def _deploy(cluster: DeployedCluster, on_event: OnEvent) -> ClusterSnapsho
             if snapshot is None:
                 replicas = len(machines) - 1 if cluster.setup.one_shard else NODES_PER_MACHINE - 1
                 layout = plan_layout(await ask_empty(fleet, cluster.addresses), replicas)
-                layout = with_voters(layout, is_cache=AS_CACHE in cluster.setup.directives)
+                layout = with_voters(layout, is_cache=cluster.setup.is_cache)
                 with trio.CancelScope(shield=True):  # it takes seconds, and cannot go on from halfway
                     snapshot = await join(layout, cluster.credentials, on_event, timeout_s=None)
             assert snapshot is not None

@@ -57,7 +57,7 @@ def command(places: tuple[str, ...], replicas: int | None, **options: Any) -> No
     MACHINE, which may be new. Any other cluster needs running, empty nodes. The first becomes the primary.
 
     A cluster made with --one-shard grows only if no application has combined keys as several shards cannot.
-    After an interruption, resume the change and repeat the command.
+    After an interruption, resume the change. If the shard then has no slots, repeat the command.
     """
     opts = ChangeOptions.of(options)
     snapshot = run(opts.location.look)
@@ -70,25 +70,30 @@ def command(places: tuple[str, ...], replicas: int | None, **options: Any) -> No
     copies = len(places) or (usual_copies(snapshot) if replicas is None else replicas + 1)
     wanted = _places(opts, snapshot, places, copies, begun)
     machines = [each for each in wanted if isinstance(each, Machine)]
-    costs, names = run(lambda: _expected_moves(opts, snapshot)), Roster.of(snapshot).name
-    moves = [replace(each, target="") for each in costs.moves]
+    costs, names = run(lambda: _expected_moves(opts, snapshot), has_sequel=True), Roster.of(snapshot).name
+    moves = costs.moves
     steps = [
         f"turn {ONE_SHARD} off" * snapshot.is_one_shard,
         *(
             f"add {_words(each)} as {'a replica' if begun or at else 'the primary'}"
             for at, each in enumerate(wanted)
         ),
-        *(f"move {count(len(each.slots), 'slot')} from {names(each.source)} to it" for each in moves),
+        *(
+            f"move {count(len(each.slots), 'slot')} from {names(each.source)} to "
+            + (names(each.target) if each.target else "it")
+            for each in moves
+        ),
     ]
     risks = [
         *turning_off(snapshot, "no"),
         *risks_of(snapshot, moves, atomic=costs.atomic),
+        *["The shard has no replica: its slots do not fail over."] * (max(copies, len(begun)) == 1),
         *_crowding(snapshot, machines),
     ]
     if not may_begin(opts, "add a shard", steps, risks, moves):
         return
     if deployed := opts.where.deployed:
-        run(lambda: add_machines(deployed, machines))
+        run(lambda: add_machines(deployed, machines), has_sequel=True)
     stages: list[Stage] = [lambda _: _allow_shards, *(partial(_adding, each) for each in wanted)]
     notes = run_stages(opts, [*stages, lambda _: _share_slots])
     if deployed:
@@ -97,11 +102,13 @@ def command(places: tuple[str, ...], replicas: int | None, **options: Any) -> No
 
 
 async def _expected_moves(opts: ChangeOptions, snapshot: ClusterSnapshot) -> MoveCosts:
-    """Those to a primary that has no ID yet, for which each source stands in. Planned again later."""
+    """The new primary has no ID yet, so its moves have an empty target. They are planned again later."""
     shares = (*shares_of(snapshot, {}, use_empty=False), WeightedPrimary("", SlotSet(), 1.0))
     moves = plan_rebalance(snapshot, shares, None, threshold_percent=0)
     async with opts.where.fleet() as fleet:
-        return await costs_of(fleet, snapshot, [replace(each, target=each.source) for each in moves])
+        costs = await costs_of(fleet, snapshot, [replace(each, target=each.source) for each in moves])
+    priced = (replace(cost, target=move.target) for cost, move in zip(costs.moves, moves, strict=True))
+    return MoveCosts(tuple(priced), costs.atomic)
 
 
 def _places(

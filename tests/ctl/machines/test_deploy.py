@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,8 +11,9 @@ from click.testing import CliRunner
 from ctl.cli import cli
 from ctl.core.execute.connect.tls import check_certificate
 from ctl.errors import UsageError
+from ctl.machines.commands.deploy import _repeated
 from ctl.machines.execute import certificates, record
-from ctl.machines.plan import Machine, Setup, node_conf
+from ctl.machines.plan import AS_CACHE, Machine, Setup, node_conf
 from node.config import table as directives
 from node.config.file import load, parse_arguments
 
@@ -29,6 +31,16 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> record.DeployedC
 def test_the_record_is_private_and_reads_back(cluster: record.DeployedCluster) -> None:
     assert record.load("main") == cluster
     assert cluster.directory.stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.parametrize(("is_formed", "again"), [(False, "maxmemory 1gb"), (True, AS_CACHE)])
+def test_a_repeated_deploy_keeps_a_cache(
+    cluster: record.DeployedCluster, is_formed: bool, again: str
+) -> None:
+    cache = replace(cluster, setup=Setup(directives=("maxmemory 1gb", AS_CACHE)), is_formed=is_formed)
+    assert _repeated(cache, [MACHINE.ip], Setup(directives=(again,)), None) == cache
+    with pytest.raises(UsageError, match="--cache cannot be given now"):
+        _repeated(cluster, [MACHINE.ip], Setup(directives=(AS_CACHE,)), None)
 
 
 def test_a_certificate_names_its_machine_and_the_balancer(cluster: record.DeployedCluster) -> None:

@@ -46,6 +46,18 @@ def test_ctrl_c_is_acknowledged_while_a_step_finishes(
         common.run(work)
 
 
+def test_ctrl_c_during_a_step_that_finishes_stops_only_what_follows() -> None:
+    async def work() -> str:
+        os.kill(os.getpid(), signal.SIGINT)
+        while trio.current_effective_deadline() > trio.current_time():
+            await trio.lowlevel.cancel_shielded_checkpoint()
+        return "done"
+
+    assert common.run(work) == "done"
+    with pytest.raises(KeyboardInterrupt):
+        common.run(work, has_sequel=True)
+
+
 def test_ctrl_c_is_silent_when_nothing_is_pending(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

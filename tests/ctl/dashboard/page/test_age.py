@@ -167,3 +167,12 @@ def test_a_password_that_was_set_elsewhere_is_named_as_the_cause(
         browser.shows("#findings", "NOAUTH", "The password has changed")
         assert "cluster start" not in browser.text("#findings")
         client.config_set("requirepass", "")
+
+
+@pytest.mark.slow
+def test_totals_that_lack_a_primary_are_marked(ctl: Any, create: Any, browser: Any, dashboard: Any) -> None:
+    port = create(2, 0)
+    browser.open(dashboard("--dir", str(ctl.directory), "--interval", "0.2"))
+    browser.shows("#totals", "keys\n1")
+    ctl("stop", str(port))
+    browser.shows("#totals", "keys\n≥ 1", "memory\n≥ ", "ops/s\n≥ ")

@@ -44,3 +44,14 @@ def test_one_shard_grows_only_if_no_application_needs_it(
         grown = ctl.json("add-shard", "--replicas", "1", "--yes")
         assert sizes(grown) == [(8192, 1), (8192, 2)]
         assert client.get("b") == b"value"
+
+
+def test_the_plan_shows_where_slots_of_uneven_shards_go(ctl: Any, create: Callable[..., int]) -> None:
+    first = create(3, 0)
+    ctl("reshard", "--from", str(first + 1), "--to", str(first), "--slots", "3000", "--yes")
+    plan = ctl.json("add-shard", "--dry-run")
+    moved = Counter[str]()
+    for words in map(str.split, plan["plan"][1:]):
+        moved[words[-1]] += int(words[1].replace(",", ""))
+    assert moved == {"it": 4096, f"127.0.0.1:{first + 1}": 4096 - (5462 - 3000)}
+    assert "The shard has no replica: its slots do not fail over." in plan["risks"]
