@@ -128,6 +128,7 @@ def test_moving_in(terminal: Terminal) -> None:
     assert_cleaned_up(terminal)
 
 
+@pytest.mark.slow
 def test_undoing_a_deletion(terminal: Terminal, directory: Path) -> None:
     """As the page asks, times are copied from earlier output, and the archive catches up between commands."""
     archive = ArchiveFolder(directory / "data" / "archive")

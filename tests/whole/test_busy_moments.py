@@ -161,6 +161,7 @@ def restored_balances(operator: Operator, *origin: object) -> list[int]:
         return [int(each) for each in cluster.call("MGET", *TAGS)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cache", [False, True], ids=["default", "cache"])
 def test_transfers_across_shards_keep_their_total(certificates: Path, tmp_path: Path, cache: bool) -> None:
     def back_up() -> Path | None:

@@ -31,6 +31,7 @@ def clients(parity: int) -> list[Client]:
 
 
 QUICK = "rankings and transfers while the slots of a cache move"
+MARKS = {QUICK: pytest.mark.quick, "restores across planned changes": pytest.mark.slow}
 SCENARIOS = {
     "planned changes": Scenario(
         Setup(tls=True, restricted=True, limits=True, slow_snapshots=True),
@@ -166,10 +167,7 @@ def player(certificates: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     return Player(certificates, tmp_path)
 
 
-@pytest.mark.parametrize(
-    "title",
-    [pytest.param(title, marks=pytest.mark.quick if title == QUICK else ()) for title in SCENARIOS],
-)
+@pytest.mark.parametrize("title", [pytest.param(title, marks=MARKS.get(title, ())) for title in SCENARIOS])
 def test_scenario(player: Player, title: str) -> None:
     outcome = player.check(SCENARIOS[title], title)
     assert outcome.events.total() == sum(map(len, SCENARIOS[title].rounds))

@@ -162,6 +162,7 @@ OF_ONE_USER = {
 }
 
 
+@pytest.mark.slow
 def test_every_command_needs_only_its_own_permission(start_cluster, start_single):
     """No node logs a denial that one server does not, so none is hidden in a partial reply either."""
     cluster, connect_single = start_cluster(), start_single()

@@ -217,6 +217,7 @@ def test_nodes_join_in_waves(
     assert [node["link"] for node in document["nodes"]] == [None, "up"] * 4
 
 
+@pytest.mark.slow
 def test_a_large_cluster_is_complete_when_create_returns(ctl: Any, free_run: Callable[[int], int]) -> None:
     base = free_run(33)
     shape = ("--nodes", "33", "--replicas", "2", "--node-option", "cluster-node-timeout=60000")
