@@ -94,7 +94,9 @@ def load(client: redis.Redis, next_key: Callable[[], str], value: bytes) -> Iter
     assert working.result()
 
 
-@pytest.mark.parametrize("is_full", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["default", "full cache"])
+@pytest.mark.parametrize(
+    "is_full", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["default", "full cache"]
+)
 @pytest.mark.parametrize(
     ("keys", "value_bytes", "full_mb"),
     [(15_000, 1000, 6), pytest.param(500_000, 100, 24, marks=pytest.mark.slow)],
