@@ -143,7 +143,7 @@ class DashboardRoutes:
                     planned = await changer.plan(verb, values)
                     seats = planned.document.get("roster")
                     if seats and shown.isdisjoint(seat["node"] for seat in seats):
-                        raise CtlError("another cluster answers than the one that this page shows")
+                        raise CtlError("the cluster has been replaced by another", "Restart the dashboard.")
                     document = dashboard.plan(planned.args, planned.document)
                     return _json_reply(
                         200, {**document, "number": planned.number if planned.can_run else None}

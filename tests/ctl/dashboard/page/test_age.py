@@ -29,6 +29,7 @@ def start(pair: Any, dashboard: Any) -> Callable[..., str]:
 def await_live(browser: Any) -> None:
     browser.until("/^(ok|warning) /.test(document.title) && document.querySelector('#doubt').hidden")
     assert set(browser.column("State")) == {"ok"}
+    browser.shows("#problems + time", " ago")
 
 
 def assert_old(browser: Any, state: str, health: str) -> None:
