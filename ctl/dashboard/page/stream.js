@@ -19,15 +19,17 @@ export class Stream {
   constructor(handlers, onDoubt, onTick) {
     [this.handlers, this.onDoubt] = [handlers, onDoubt];
     [this.doubt, this.takenAtMs, this.periodMs] = [null, null, 1000];
+    this.timeouts = 0; // since the last poll
     this.open();
     setInterval(() => {
-      if (Date.now() > this.dueMs) this.source.readyState === EventSource.CLOSED ? this.open() : this.lose();
+      if (Date.now() > this.dueMs) this.source.readyState === EventSource.CLOSED ? this.open() : this.timeOut();
       onTick();
     }, RETRY_MS);
   }
 
+  // A large cluster's history can take long to arrive, so each attempt waits twice as long as the last.
   open() {
-    this.dueMs = Date.now() + this.patienceMs;
+    this.dueMs = Date.now() + this.patienceMs * 2 ** this.timeouts;
     this.source = new EventSource("events");
     this.source.addEventListener("error", () => this.lose());
     for (const [name, handle] of Object.entries(this.handlers)) {
@@ -44,10 +46,16 @@ export class Stream {
   }
 
   hear(look) {
+    this.timeouts = 0;
     this.takenAtMs = Date.now() - 1000 * look.age_s;
     this.periodMs = 1000 * look.period_s;
     this.dueMs = Date.now() + this.patienceMs;
     this.doubt = look.unreachable ? DOUBTS.silent : 1000 * look.age_s > this.patienceMs ? DOUBTS.lost : null;
+  }
+
+  timeOut() {
+    this.timeouts += 1;
+    this.lose();
   }
 
   async lose() {

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import random
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import aclosing
 from dataclasses import replace
 from typing import Any
 
@@ -161,6 +162,24 @@ def test_names_are_escaped(browser: Any, made_up: Callable[[int], str]) -> None:
     assert browser.run("return document.querySelector('#nodes').textContent").count("replica, voter") == 1
     assert browser.run("return document.querySelectorAll('img').length") == 0
     assert browser.run("return document.body.dataset.fooled ?? null") is None
+
+
+@pytest.mark.slow
+def test_a_history_that_takes_long_to_arrive_is_awaited(
+    browser: Any, made_up: Callable[[int], str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    events = DashboardRoutes._events
+
+    async def over_a_slow_link(routes: DashboardRoutes) -> AsyncGenerator[bytes]:
+        await trio.sleep(7)  # the page expects a poll within 5 s
+        async with aclosing(events(routes)) as stream:
+            async for each in stream:
+                yield each
+
+    monkeypatch.setattr(DashboardRoutes, "_events", over_a_slow_link)
+    browser.open(made_up(3))
+    browser.until("document.querySelectorAll('#nodes .primary').length === 3")
+    browser.until("document.querySelector('#doubt').hidden")
 
 
 def test_the_page_stays_responsive_with_200_nodes(browser: Any, made_up: Callable[[int], str]) -> None:
