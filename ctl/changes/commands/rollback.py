@@ -61,6 +61,7 @@ def undo(opts: ChangeOptions) -> None:
     if opts.dry_run:
         return
     confirm("Undo the steps that were done?", yes=opts.yes, as_json=opts.as_json)
+    found = replace(found, change=replace(found.change, risks=undoing.risks))
     run_and_report(opts, lambda on_event: rollback(opts.location, found, on_event))
 
 
