@@ -218,8 +218,12 @@ def test_one_of_200_nodes_is_found(browser: Any, made_up: Callable[[int], str]) 
 def test_what_is_wrong_with_200_nodes_comes_first(browser: Any, made_up: Callable[..., str]) -> None:
     browser.open(made_up(SHARDS, cut_off=10))
     browser.until("document.querySelectorAll('#nodes .primary').length === arguments[0]", SHARDS)
-    assert browser.run("return document.querySelector('#nodes .primary').textContent").startswith(
-        "10.0.0.90:"
+    # Read at once, and while the page is live: on a busy machine, polls of so many nodes can be late.
+    first, findings = browser.until(
+        "document.querySelector('#doubt').hidden && "
+        "[document.querySelector('#nodes .primary').textContent, "
+        "document.querySelector('#findings').innerText]"
     )
-    assert "7 more of this kind (warning: link-down)" in browser.text("#findings")
-    assert browser.text("#findings").count("has no link to its primary") == 3
+    assert first.startswith("10.0.0.90:")
+    assert "7 more of this kind (warning: link-down)" in findings
+    assert findings.count("has no link to its primary") == 3
