@@ -7,6 +7,7 @@ import { abandonRequests, NO_ANSWER } from "./requests.js";
 
 const MISSED_POLLS = 3;
 const SLOW_POLL_MS = 2000; // a poll waits for nodes that hang
+const TIMEOUTS_MAX = 6;
 const RETRY_MS = 1000;
 const DOUBTS = {
   lost: { state: "stale", health: "unknown", text: `${NO_ANSWER}.` },
@@ -19,7 +20,6 @@ export class Stream {
   constructor(handlers, onDoubt, onTick) {
     [this.handlers, this.onDoubt] = [handlers, onDoubt];
     [this.doubt, this.takenAtMs, this.periodMs] = [null, null, 1000];
-    this.timeouts = 0; // since the last poll
     this.open();
     setInterval(() => {
       if (Date.now() > this.dueMs) this.source.readyState === EventSource.CLOSED ? this.open() : this.timeOut();
@@ -27,9 +27,9 @@ export class Stream {
     }, RETRY_MS);
   }
 
-  // A large cluster's history can take long to arrive, so each attempt waits twice as long as the last.
   open() {
-    this.dueMs = Date.now() + this.patienceMs * 2 ** this.timeouts;
+    this.timeouts = 0;
+    this.dueMs = Date.now() + this.patienceMs;
     this.source = new EventSource("events");
     this.source.addEventListener("error", () => this.lose());
     for (const [name, handle] of Object.entries(this.handlers)) {
@@ -53,16 +53,22 @@ export class Stream {
     this.doubt = look.unreachable ? DOUBTS.silent : 1000 * look.age_s > this.patienceMs ? DOUBTS.lost : null;
   }
 
+  // The connection is kept for a while. It may only be slow, and a new one would begin with the whole history.
   timeOut() {
-    this.timeouts += 1;
-    this.lose();
+    this.dueMs = Date.now() + this.patienceMs;
+    if (++this.timeouts < TIMEOUTS_MAX) this.becomeStale();
+    else this.lose();
+  }
+
+  becomeStale() {
+    abandonRequests();
+    if (this.doubt !== DOUBTS.replaced) this.onDoubt((this.doubt = DOUBTS.lost));
   }
 
   async lose() {
     this.source.close();
     this.dueMs = 0;
-    abandonRequests();
-    if (this.doubt !== DOUBTS.replaced) this.onDoubt((this.doubt = DOUBTS.lost));
+    this.becomeStale();
     // An EventSource does not tell why it has failed. A new dashboard refuses the old one's token.
     const reply = await fetch("icon.svg", { signal: AbortSignal.timeout(SLOW_POLL_MS) }).catch(() => null);
     if (reply?.status === 403) this.onDoubt((this.doubt = DOUBTS.replaced));
