@@ -7,6 +7,8 @@ from typing import Any
 import hiredis
 import pytest
 
+from waiting import wait_until
+
 REQUESTS = [
     b"NOSUCH\r\n",
     b"GET\r\n",
@@ -47,6 +49,7 @@ def test_the_link_closes_instead(ready_node: Any, threads: str) -> None:
     call("ACL", "SETUSER", "r", "on", ">p", "+@all")
     replica, stream = attach(node, ("AUTH", "r", "p"))
     replica.send(b"REPLCONF ACK 0\r\n")
+    wait_until(lambda: b"cmd=replconf" in call("CLIENT", "LIST", "TYPE", "replica"))
     call("ACL", "SETUSER", "r", "-replconf")
     replica.send(b"REPLCONF ACK 0\r\n")
     assert unexpected_until_closed(stream) == b""
