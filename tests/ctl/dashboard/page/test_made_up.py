@@ -182,6 +182,7 @@ def test_a_history_that_takes_long_to_arrive_is_awaited(
     browser.until("document.querySelector('#doubt').hidden")
 
 
+@pytest.mark.slow
 def test_the_page_stays_responsive_with_200_nodes(browser: Any, made_up: Callable[[int], str]) -> None:
     """By the time that the page's thread computes: a twentieth of a second for each look, more where others
     use the machine.
