@@ -28,6 +28,7 @@ from ctl.watch.plan.events import Sample
 from ctl.watch.plan.metrics import NodeMetrics
 from gossip.slots import SLOT_COUNT
 from node.base.http_server import port_of, serve
+from waiting import wait_until
 
 SHARDS = 100
 NOWHERE = ClusterTarget((), Credentials(), None)
@@ -164,22 +165,54 @@ def test_names_are_escaped(browser: Any, made_up: Callable[[int], str]) -> None:
     assert browser.run("return document.body.dataset.fooled ?? null") is None
 
 
-@pytest.mark.slow
-def test_a_history_that_takes_long_to_arrive_is_awaited(
-    browser: Any, made_up: Callable[[int], str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    events = DashboardRoutes._events
+@pytest.fixture
+def held_streams(monkeypatch: pytest.MonkeyPatch) -> list[threading.Event]:
+    """An event for each stream that the page has opened. A stream is silent until its event is set."""
+    events, gates = DashboardRoutes._events, []
 
-    async def over_a_slow_link(routes: DashboardRoutes) -> AsyncGenerator[bytes]:
-        await trio.sleep(7)  # the page expects a poll within 5 s
+    async def held(routes: DashboardRoutes) -> AsyncGenerator[bytes]:
+        gates.append(gate := threading.Event())
+        try:
+            await trio.to_thread.run_sync(gate.wait, abandon_on_cancel=True)
+        finally:
+            gate.set()
         async with aclosing(events(routes)) as stream:
             async for each in stream:
                 yield each
 
-    monkeypatch.setattr(DashboardRoutes, "_events", over_a_slow_link)
-    browser.open(made_up(3))
+    monkeypatch.setattr(DashboardRoutes, "_events", held)
+    return gates
+
+
+def skip_ten_seconds(browser: Any) -> None:
+    """On the page's clock. It expects a poll within five."""
+    browser.run("const now = Date.now; Date.now = () => now() + 10_000")
+
+
+def wait_until_live(browser: Any) -> None:
     browser.until("document.querySelectorAll('#nodes .primary').length === 3")
     browser.until("document.querySelector('#doubt').hidden")
+
+
+def test_a_history_that_takes_long_to_arrive_is_awaited(
+    browser: Any, made_up: Callable[[int], str], held_streams: list[threading.Event]
+) -> None:
+    browser.open(made_up(3))
+    wait_until(lambda: held_streams)
+    skip_ten_seconds(browser)
+    browser.shows("#doubt", "The dashboard does not answer")
+    held_streams[0].set()
+    wait_until_live(browser)
+    assert len(held_streams) == 1
+
+
+def test_a_connection_that_stays_silent_is_replaced(
+    browser: Any, made_up: Callable[[int], str], held_streams: list[threading.Event]
+) -> None:
+    browser.open(made_up(3))
+    wait_until(lambda: skip_ten_seconds(browser) or len(held_streams) > 1)
+    held_streams[1].set()
+    wait_until_live(browser)
 
 
 @pytest.mark.slow
