@@ -194,13 +194,25 @@ $(PEERS)/redis-8 $(PEERS)/valkey-9 $(PEERS)/kvrocks $(PEERS)/compose $(PEERS)/co
 	@echo "Fetching $(PACKAGE) ..."
 	@micromamba create --yes --quiet --prefix $@ --channel conda-forge $(PACKAGE)
 
+# Each of the checks uses one core.
+CHECKS := check-types check-cython check-python check-imports
+.PHONY: $(CHECKS)
 check: $(VENV)/installed-for-tests
+	@$(MAKE) --no-print-directory --jobs 2 $(CHECKS)
+
+check-types:
+	@$(BIN)/mypy
+
+check-cython:
+	@PATH="$(BIN):$$PATH" cython-lint node
+
+check-python:
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
-	@PATH="$(BIN):$$PATH" cython-lint node
-	@$(BIN)/mypy
-	@$(BIN)/python .ci/layers
 	@$(BIN)/python .ci/removals
+
+check-imports:
+	@$(BIN)/python .ci/layers
 
 format: $(VENV)/installed-for-tests
 	@$(BIN)/ruff check --fix --quiet . ; $(BIN)/ruff format --quiet .

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lane: [check, up, test, slow, extended, threaded, asan, counts, tsan, portable, package, fresh, arm]
+        lane: [check, up, test, slow, extended, threaded, counts, asan, tsan, portable, package, fresh, arm]
     uses: ./.github/workflows/lane.yml
     with:
       lane: ${{ matrix.lane }}

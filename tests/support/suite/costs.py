@@ -15,7 +15,7 @@ from pathlib import Path
 PATH = "tests/costs.txt"
 EXTENDED_S = 0.07
 """From this cost on, a test is left out of `make test`."""
-COSTLY_S = 0.3
+COSTLY_S = 0.15
 """From this cost on, CI runs a test only in its share."""
 
 _HEADER = """\

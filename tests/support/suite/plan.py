@@ -28,13 +28,13 @@ from suite.selection import Share
 ROOT = Path(__file__).parents[3]
 TEST_FILES = "tests/*/test_*.py"
 
-BUDGET_S = 38 * 60
-"""Of CPU by the table. Some machines take 1.5 times as much, and must still end in 30 minutes."""
-FIXED_S = 14 * 60
-"""The build, `check`, `up`, collecting tests, and `asan` without its changed tests."""
+BUDGET_S = 27 * 60
+"""Of CPU by the table. Slow machines take over twice as much, and their two cores must end in 30 minutes."""
+FIXED_S = 10 * 60
+"""The build, `check`, `up`, and collecting tests."""
 ASAN_TESTS = (*NODE_RUN, *RUNS["malloc"], *RUNS["pages"])
 ASAN_SLOWDOWN = 3
-SHARE_COUNTS = (12, 16, 24)
+SHARE_COUNTS = (16, 24, 48)
 """Into how many shares the costly tests may be divided."""
 SLOW_FACTOR, ASAN_FACTOR = 4, 2
 """The slow tests, and the extended ones under ASan, have this many times more shares."""
@@ -48,7 +48,7 @@ class Variant:
     """
 
     cost_s: float
-    """Twice its duration, since it leaves a core idle at times."""
+    """About its duration on a slow machine. That of `asan` is without its changed tests."""
     inputs: tuple[str, ...]
     tests: tuple[str, ...] = ()
 
@@ -56,15 +56,16 @@ class Variant:
 _BUILD = ("pyproject.toml", "setup.py", "tools/build/*")
 _PLATFORM = ("node/*/platform.*", "node/net/*.h", "node/base/crash.h")
 VARIANTS = {
-    "tsan": Variant(6 * 60, ("node/workers/*.p*", "node/base/parallel.*", "node/net/worker_loops.*")),
-    "portable": Variant(6 * 60, (*_PLATFORM, ".ci/portable", ".ci/macos")),
+    "asan": Variant(6 * 60, ("node/*/*.pyx", "node/*/*.pxd", "node/*/*.h")),
+    "tsan": Variant(5 * 60, ("node/workers/*.p*", "node/base/parallel.*", "node/net/worker_loops.*")),
+    "portable": Variant(5 * 60, (*_PLATFORM, ".ci/portable", ".ci/macos")),
     "package": Variant(
-        6 * 60, (*_BUILD, "MANIFEST.in"), ("tests/shoal/test_installation.py", "tests/shoal/applications/*")
+        9 * 60, (*_BUILD, "MANIFEST.in"), ("tests/shoal/test_installation.py", "tests/shoal/applications/*")
     ),
-    "fresh": Variant(8 * 60, (*_BUILD, "constraints.txt", "Makefile")),
-    "arm": Variant(5 * 60, (".ci/arm", "node/engine/core/processor.h"), ("tests/arm/*",)),
+    "fresh": Variant(9 * 60, (*_BUILD, "constraints.txt", "Makefile")),
+    "arm": Variant(6 * 60, (".ci/arm", "node/engine/core/processor.h"), ("tests/arm/*",)),
 }
-LANES = ("check", "up", "test", "slow", "extended", "threaded", "asan", "counts", *VARIANTS)
+LANES = ("check", "up", "test", "slow", "extended", "threaded", "counts", *VARIANTS)
 
 
 @dataclass(frozen=True)
@@ -88,8 +89,8 @@ class Plan:
         yield from ("check", "up", "test")
         yield f"slow SHARE={self.share(SLOW_FACTOR)}{changed}"
         yield f"extended SHARE={self.share()} THREADED={self.threaded}{changed}"
-        yield f"asan SHARE={self.share(ASAN_FACTOR)}{changed}"
-        yield from self.variants
+        for name in self.variants:
+            yield f"asan SHARE={self.share(ASAN_FACTOR)}{changed}" if name == "asan" else name
 
     def deferred(self) -> dict[str, str]:
         """What is left of each lane."""
@@ -97,8 +98,9 @@ class Plan:
             "slow": f"all but share {self.share(SLOW_FACTOR)}",
             "extended": f"the tests from {costs.COSTLY_S} s on, but for share {self.share()}",
             "threaded": f"all but the extended tests that run in half {self.threaded} of its files",
-            "asan": f"the extended tests, but for share {self.share(ASAN_FACTOR)}",
         }
+        if "asan" in self.variants:
+            parts["asan"] = f"the extended tests, but for share {self.share(ASAN_FACTOR)}"
         run = {line.split()[0] for line in self.lanes()}
         return {lane: parts.get(lane, "all") for lane in LANES if lane in parts or lane not in run}
 
@@ -111,7 +113,8 @@ class Plan:
             slow_s = sum(file.slow.values())
             if path in self.changed_tests:
                 total_s += quick_and_cheap_s + costly_s + slow_s
-                total_s += ASAN_SLOWDOWN * sum(file.extended.values()) * path.startswith(ASAN_TESTS)
+                if "asan" in self.variants and path.startswith(ASAN_TESTS):
+                    total_s += ASAN_SLOWDOWN * sum(file.extended.values())
             else:
                 total_s += quick_and_cheap_s + (costly_s + slow_s / SLOW_FACTOR) / self.share_count
         return total_s

@@ -16,30 +16,31 @@ from suite.plan import BUDGET_S, LANES, ROOT, SHARE_COUNTS, VARIANTS, describe, 
 
 TABLE = costs.read(ROOT)
 QUICK_BUDGET_S = 200  # two minutes of two cores, less the time to collect the tests
-COMMITS = range(480)
+COMMITS = range(768)
 
 
 def test_the_table_is_within_its_budgets() -> None:
     """If this fails, new tests must replace old ones, or share more."""
     assert sum(file.quick_s for file in TABLE.values()) <= QUICK_BUDGET_S
-    for commit in range(len(VARIANTS)):
-        chosen = plan(commit, [], TABLE)
-        assert chosen.share_count == SHARE_COUNTS[0]
-        assert chosen.cost_s(TABLE) <= BUDGET_S
+    plans = [plan(commit, [], TABLE) for commit in range(len(VARIANTS))]
+    assert max(each.cost_s(TABLE) for each in plans) <= BUDGET_S
+    with_smaller_shares = {each.variants for each in plans if each.share_count > SHARE_COUNTS[0]}
+    assert with_smaller_shares <= {("package",), ("fresh",)}
 
 
 def test_the_commits_together_run_every_share_of_every_lane() -> None:
     lines = {line for commit in COMMITS for line in plan(commit, [], {}).lanes()}
-    shares = {"slow": 48, "asan": 24}
+    shares = {"slow": 64, "asan": 32}
     assert lines == {
-        *("check", "up", "test", *VARIANTS),
+        *("check", "up", "test", *(VARIANTS.keys() - shares.keys())),
         *(f"{lane} SHARE={at + 1}/{count}" for lane, count in shares.items() for at in range(count)),
-        *(f"extended SHARE={at + 1}/12 THREADED={half}/2" for at in range(12) for half in (1, 2)),
+        *(f"extended SHARE={at + 1}/16 THREADED={half}/2" for at in range(16) for half in (1, 2)),
     }
 
 
-def test_a_lane_is_run_whole_or_named_as_deferred() -> None:
-    chosen = plan(0, [], {})
+@pytest.mark.parametrize("commit", range(2))
+def test_a_lane_is_run_whole_or_named_as_deferred(commit: int) -> None:
+    chosen = plan(commit, [], {})
     whole = [line for line in chosen.lanes() if "SHARE" not in line]
     assert sorted([*whole, *chosen.deferred()]) == sorted(LANES)
 
@@ -92,8 +93,9 @@ def test_the_script_runs_the_lanes_of_the_plan_or_the_one_that_is_named(
 @pytest.mark.parametrize(
     ("path", "variant"),
     [
-        ("pyproject.toml", "fresh"),
+        ("constraints.txt", "fresh"),
         ("tests/arm/scenarios.py", "arm"),
+        ("node/engine/core/memory.pyx", "asan"),
         ("node/base/platform.h", "portable"),
         ("node/workers/slot_locks.pyx", "tsan"),
         ("tests/shoal/test_installation.py", "package"),
@@ -108,7 +110,7 @@ def test_the_inputs_of_variants_exist() -> None:
 
 
 def test_shares_shrink_to_make_room_for_changed_tests() -> None:
-    table = {f"tests/x/test_{at}.py": costs.FileCosts(0, {"test": 450.0}) for at in range(8)}
+    table = {f"tests/x/test_{at}.py": costs.FileCosts(0, {"test": 280.0}) for at in range(8)}
     assert plan(0, [], table).share_count == SHARE_COUNTS[0]
     chosen = plan(0, ["tests/x/test_0.py", "tests/x/test_1.py"], table)
     assert chosen.share_count > SHARE_COUNTS[0]
