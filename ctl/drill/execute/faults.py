@@ -9,6 +9,7 @@ itself. If ctl is killed, a shell that it has left behind resumes a paused node,
 from __future__ import annotations
 
 import signal
+from collections.abc import Collection
 from functools import partial
 from typing import Protocol
 
@@ -122,17 +123,20 @@ class ShellFault:
 
 
 class DebugFault:
-    """Runs DEBUG FAULT on nodes that allow it; `args` has the arguments for each node."""
+    """Runs DEBUG FAULT on nodes that allow it. `args` has each node's arguments; `last` get theirs last."""
 
-    def __init__(self, args: dict[Address, tuple[str | int, ...]], fleet: Fleet) -> None:
-        self._args, self._fleet = args, fleet
+    def __init__(
+        self, args: dict[Address, tuple[str | int, ...]], fleet: Fleet, last: Collection[Address] = ()
+    ) -> None:
+        self._args, self._fleet, self._last = args, fleet, last
 
     async def check(self) -> None:
         """Raises CtlError naming a node that does not allow it, UnreachableError."""
         await concurrently(partial(self._debug, node, "STATUS") for node in self._args)
 
     async def inject(self) -> None:
-        await concurrently(partial(self._debug, node, *args) for node, args in self._args.items())
+        for nodes in (self._args.keys() - self._last, self._last):
+            await concurrently(partial(self._debug, node, *self._args[node]) for node in nodes)
 
     async def heal(self) -> None:
         """Heals all reachable nodes, then raises the first error, if any."""
@@ -160,7 +164,11 @@ class DebugFault:
 
 
 def partition(drill: Drill, fleet: Fleet) -> DebugFault:
-    """A fault that cuts every node off from the nodes on all other sides."""
+    """A fault that cuts every node off from the nodes on all other sides.
+
+    The majority is told last. Otherwise a primary could lose its replica while it still reaches the voters.
+    It would take the replica out of the in-sync nodes, and then nobody could replace it.
+    """
     for_ms = round(drill.duration_s * 1000) + LONGER_MS
     args: dict[Address, tuple[str | int, ...]] = {}
     for side in drill.sides:
@@ -169,7 +177,8 @@ def partition(drill: Drill, fleet: Fleet) -> DebugFault:
         for member in side:
             assert member.address is not None, "a drill is of nodes that answer"
             args[member.address] = ("CUT-OFF", for_ms, "DARK", *peers)
-    return DebugFault(args, fleet)
+    majority = () if drill.majority is None else drill.sides[drill.majority]
+    return DebugFault(args, fleet, [member.address for member in majority if member.address])
 
 
 def slow_disk(drill: Drill, fleet: Fleet) -> DebugFault:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from itertools import permutations
 from pathlib import Path
 
 from ctl.core.execute.connect.fleet import Fleet
@@ -213,11 +214,15 @@ class ClusterRig(Rig):
     def is_imposing(self) -> bool:
         return super().is_imposing or bool(self._cut_off)
 
-    def _faults(self, record: LocalCluster) -> Mapping[int, Command]:
+    def _sides(self, record: LocalCluster) -> Sequence[Sequence[LocalNode]]:
+        """The smaller side first, for the reason given in `ctl.drill.execute.faults.partition`."""
         cut_off = [node for node in record.nodes if node.port in self._cut_off]
         rest = [node for node in record.nodes if node.port not in self._cut_off]
+        return sorted(filter(None, (cut_off, rest)), key=len)
+
+    def _faults(self, record: LocalCluster) -> Mapping[int, Command]:
         faults: dict[int, Command] = {}
-        for side, others in ((cut_off, rest), (rest, cut_off)) if cut_off and rest else ():
+        for side, others in permutations(self._sides(record), 2):
             names = [
                 name for node in others for name in (record.node_id(node), f"{HOST}:{node.port}") if name
             ]

@@ -82,6 +82,10 @@ class Rig(ABC):
         """The DEBUG FAULT that is to be in effect, by port."""
         return {}
 
+    def _sides(self, record: LocalCluster) -> Sequence[Sequence[LocalNode]]:
+        """The servers, in groups that get their faults one after the other."""
+        return [record.servers]
+
     @abstractmethod
     async def _create(self) -> None:
         """Starts all processes, and returns when they serve clients."""
@@ -257,9 +261,8 @@ class Rig(ABC):
             except ReplyError as error:  # raised later, so that no other command is left in flight
                 refusals.append(error)
 
-        await concurrently(
-            partial(update, node) for node in record.servers if node.process not in self._paused
-        )
+        for side in self._sides(record):
+            await concurrently(partial(update, node) for node in side if node.process not in self._paused)
         if refusals:
             raise refusals[0]
 
