@@ -99,7 +99,7 @@ def test_an_atomic_move_evicts_nothing() -> None:
 
 def test_other_keys_cannot_take_the_room_of_deleted_entries(restarted: Node) -> None:
     restarted.call("CONFIG", "SET", "maxmemory-policy", "noeviction")
-    restarted.call("DEL", *restarted.call("KEYS", "*")[: COUNT * 3 // 4])
+    restarted.call("DEL", *restarted.call("KEYS", "*")[: COUNT * 7 // 8])
 
     def is_purged() -> bool:
         now = info(restarted)
