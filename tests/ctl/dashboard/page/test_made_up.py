@@ -209,8 +209,12 @@ def test_a_history_that_takes_long_to_arrive_is_awaited(
 def test_a_connection_that_stays_silent_is_replaced(
     browser: Any, made_up: Callable[[int], str], held_streams: list[threading.Event]
 ) -> None:
+    def has_reconnected() -> bool:
+        skip_ten_seconds(browser)
+        return len(held_streams) > 1
+
     browser.open(made_up(3))
-    wait_until(lambda: skip_ten_seconds(browser) or len(held_streams) > 1)
+    wait_until(has_reconnected)
     held_streams[1].set()
     wait_until_live(browser)
 
