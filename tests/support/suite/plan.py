@@ -48,7 +48,7 @@ class Variant:
     """
 
     cost_s: float
-    """About its duration on a slow machine. That of `asan` is without its changed tests."""
+    """In the budget's unit. A slow machine takes up to a quarter longer. Changed tests add to `asan`."""
     inputs: tuple[str, ...]
     tests: tuple[str, ...] = ()
 
