@@ -28,13 +28,13 @@ from suite.selection import Share
 ROOT = Path(__file__).parents[3]
 TEST_FILES = "tests/*/test_*.py"
 
-BUDGET_S = 27 * 60
+BUDGET_S = 24 * 60
 """Of CPU by the table. Slow machines take over twice as much, and their two cores must end in 30 minutes."""
 FIXED_S = 10 * 60
 """The build, `check`, `up`, and collecting tests."""
 ASAN_TESTS = (*NODE_RUN, *RUNS["malloc"], *RUNS["pages"])
 ASAN_SLOWDOWN = 3
-SHARE_COUNTS = (16, 24, 48)
+SHARE_COUNTS = (32, 64)
 """Into how many shares the costly tests may be divided."""
 SLOW_FACTOR, ASAN_FACTOR = 4, 2
 """The slow tests, and the extended ones under ASan, have this many times more shares."""
@@ -65,6 +65,8 @@ VARIANTS = {
     "fresh": Variant(9 * 60, (*_BUILD, "constraints.txt", "Makefile")),
     "arm": Variant(6 * 60, (".ci/arm", "node/engine/core/processor.h"), ("tests/arm/*",)),
 }
+BY_TURNS = ("asan", "tsan", "portable", "arm")
+"""The variants that the commit's hash chooses from. The others are too long for the budget."""
 LANES = ("check", "up", "test", "slow", "extended", "threaded", "counts", *VARIANTS)
 
 
@@ -130,7 +132,7 @@ def plan(commit: int, changed: Collection[str], table: Mapping[str, costs.FileCo
     names = names[commit % len(names) :] + names[: commit % len(names)]
     required = [name for name in names if _touches(changed, VARIANTS[name].tests)]
     called = [name for name in names if _touches(changed, VARIANTS[name].inputs)]
-    variants = tuple(dict.fromkeys([*required, *called, names[0]]))
+    variants = tuple(dict.fromkeys([*required, *called, BY_TURNS[commit % len(BY_TURNS)]]))
     of_variants = [pattern for variant in VARIANTS.values() for pattern in variant.tests]
     tests = [
         path for path in sorted(fnmatch.filter(changed, TEST_FILES)) if not _touches([path], of_variants)

@@ -1,4 +1,4 @@
-"""A commit's run fits its budget, and the runs of all commits together have every test of every lane."""
+"""A commit's run fits its budget, and the runs of all commits together have every share of its lanes."""
 
 from __future__ import annotations
 
@@ -12,29 +12,28 @@ import yaml
 
 from programs import program
 from suite import costs
-from suite.plan import BUDGET_S, LANES, ROOT, SHARE_COUNTS, VARIANTS, describe, plan
+from suite.plan import BUDGET_S, BY_TURNS, LANES, ROOT, SHARE_COUNTS, VARIANTS, describe, plan
 
 TABLE = costs.read(ROOT)
 QUICK_BUDGET_S = 200  # two minutes of two cores, less the time to collect the tests
-COMMITS = range(768)
+COMMITS = range(1536)
 
 
 def test_the_table_is_within_its_budgets() -> None:
     """If this fails, new tests must replace old ones, or share more."""
     assert sum(file.quick_s for file in TABLE.values()) <= QUICK_BUDGET_S
-    plans = [plan(commit, [], TABLE) for commit in range(len(VARIANTS))]
+    plans = [plan(commit, [], TABLE) for commit in range(len(BY_TURNS))]
     assert max(each.cost_s(TABLE) for each in plans) <= BUDGET_S
-    with_smaller_shares = {each.variants for each in plans if each.share_count > SHARE_COUNTS[0]}
-    assert with_smaller_shares <= {("package",), ("fresh",)}
+    assert {each.share_count for each in plans} == {SHARE_COUNTS[0]}
 
 
-def test_the_commits_together_run_every_share_of_every_lane() -> None:
+def test_the_commits_together_run_every_share_and_every_short_variant() -> None:
     lines = {line for commit in COMMITS for line in plan(commit, [], {}).lanes()}
-    shares = {"slow": 64, "asan": 32}
+    shares = {"slow": 128, "asan": 64}
     assert lines == {
-        *("check", "up", "test", *(VARIANTS.keys() - shares.keys())),
+        *("check", "up", "test", "tsan", "portable", "arm"),
         *(f"{lane} SHARE={at + 1}/{count}" for lane, count in shares.items() for at in range(count)),
-        *(f"extended SHARE={at + 1}/16 THREADED={half}/2" for at in range(16) for half in (1, 2)),
+        *(f"extended SHARE={at + 1}/32 THREADED={half}/2" for at in range(32) for half in (1, 2)),
     }
 
 
@@ -110,7 +109,7 @@ def test_the_inputs_of_variants_exist() -> None:
 
 
 def test_shares_shrink_to_make_room_for_changed_tests() -> None:
-    table = {f"tests/x/test_{at}.py": costs.FileCosts(0, {"test": 280.0}) for at in range(8)}
+    table = {f"tests/x/test_{at}.py": costs.FileCosts(0, {"test": 220.0}) for at in range(8)}
     assert plan(0, [], table).share_count == SHARE_COUNTS[0]
     chosen = plan(0, ["tests/x/test_0.py", "tests/x/test_1.py"], table)
     assert chosen.share_count > SHARE_COUNTS[0]
