@@ -166,3 +166,9 @@ def test_a_history_that_is_not_linearizable_fails_in_every_order(servers: Server
     assert not is_linearizable(write, size._replace(invoked_ns=25)), "a stale count"
     assert not is_linearizable(write, size._replace(replies=b":1\r\n")), "a count of half a write"
     assert violation([write, size._replace(client=0)], model), "a count without the client's own write"
+    scan = Operation(1, [[b"SCAN", b"0"]], b"*2\r\n$1\r\n0\r\n*0\r\n", 15, 30)
+    assert violation([write, scan], model) is None
+    assert violation([write, scan._replace(invoked_ns=25)], model), "a stale scan"
+    assert violation([write, scan._replace(client=0)], model), "a scan without the client's own write"
+    half = scan._replace(replies=b"*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n")
+    assert not is_linearizable(write, half), "a scan of half a write"

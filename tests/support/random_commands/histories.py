@@ -11,6 +11,8 @@ order with both properties proves the history linearizable, and a wrong one can 
 
 A DBSIZE outside a transaction holds no slot, so the log may list it after writes that are still in progress.
 Its count may lack the last whole operations of other clients, but none that had returned.
+A SCAN holds only the slots that had a table, so the log may list it after writes to other slots that it
+has not seen. It may move before those, by the two rules above.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
-from itertools import accumulate, chain, groupby, islice
+from itertools import accumulate, chain, groupby, islice, takewhile
 from typing import Any, NamedTuple
 
 from random_commands import scripts
@@ -213,8 +215,24 @@ def _other_replies(order: Sequence[Operation], model: Node) -> Iterator[tuple[in
     for at, replies in _replay(order, model).items():
         if replies == order[at].replies or not disagreement(order[at].step, order[at].replies, replies):
             continue
+        if order[at].step[0][0] == b"SCAN" and _fits_earlier(order, at, model):
+            continue
         if order[at].step != _DBSIZE or int(order[at].replies[1:]) not in _possible_sizes(order, at, model):
             yield at, f"one thread replies {replies!r:.400}"
+
+
+def _fits_earlier(order: Sequence[Operation], at: int, model: Node) -> bool:
+    """Whether the read `at` gets its reply at an earlier place, which only concurrent operations follow."""
+    read = order[at]
+
+    def is_concurrent(other: Operation) -> bool:
+        return other.client != read.client and other.returned_ns >= read.invoked_ns
+
+    first = at - len(list(takewhile(is_concurrent, reversed(order[:at]))))
+    tries = [each for other in order[first:at] for each in (read, other)]
+    replies = _replay([*order[:first], *tries, *order[at:]], model)
+    places = range(first, first + len(tries), 2)
+    return any(not disagreement(read.step, read.replies, replies[place]) for place in places)
 
 
 def _possible_sizes(order: Sequence[Operation], at: int, model: Node) -> set[int]:
