@@ -172,3 +172,6 @@ def test_a_history_that_is_not_linearizable_fails_in_every_order(servers: Server
     assert violation([write, scan._replace(client=0)], model), "a scan without the client's own write"
     half = scan._replace(replies=b"*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n")
     assert not is_linearizable(write, half), "a scan of half a write"
+    fill = write._replace(step=[[b"MSET", *(b"%d" % number for number in range(200))]], returned_ns=12)
+    flush = write._replace(step=[[b"FLUSHALL"]])
+    assert violation([fill, flush, half], model), "a scan of a key that was never there"

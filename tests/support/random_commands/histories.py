@@ -41,6 +41,7 @@ CLIENTS = 12
 _MARK, _MARK_REPLY = [b"PING", b"end of an operation"], b"$19\r\nend of an operation\r\n"
 _NULLS = (b"$-1\r\n", b"*-1\r\n", b"_\r\n")
 _DBSIZE = [[b"DBSIZE"]]
+_ALL_KEYS = [b"COUNT", b"1000000"]  # an incomplete iteration would agree with any reply
 _SHARE_OF_CONTENDED = 0.4
 _SHOWN_OPERATIONS = 15
 
@@ -222,8 +223,9 @@ def _other_replies(order: Sequence[Operation], model: Node) -> Iterator[tuple[in
 
 
 def _fits_earlier(order: Sequence[Operation], at: int, model: Node) -> bool:
-    """Whether the read `at` gets its reply at an earlier place, which only concurrent operations follow."""
-    read = order[at]
+    """Whether the SCAN `at` gets its reply at an earlier place, which only concurrent operations follow."""
+    request, *others = order[at].step
+    read = order[at]._replace(step=[[*request, *_ALL_KEYS], *others])
 
     def is_concurrent(other: Operation) -> bool:
         return other.client != read.client and other.returned_ns >= read.invoked_ns
