@@ -186,7 +186,7 @@ def test_bad_key_counts(client: Any) -> None:
 def test_without_a_debugger_a_debugged_script_does_not_run(
     client: Any, new_client: Callable[[], Any]
 ) -> None:
-    """Where it cannot be had; tests/integration/test_debugger.py has the rest."""
+    """Where it cannot be had; tests/integration/scripting/test_debugger.py has the rest."""
     write = ("EVAL", "return redis.call('SET', KEYS[1], 1)", 1, "k")
     name = client.call("SCRIPT", "LOAD", write[1])
     assert client.call("SCRIPT", "DEBUG", "YES") == b"OK"

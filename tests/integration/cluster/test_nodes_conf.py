@@ -158,7 +158,7 @@ def test_a_file_without_its_last_line_break_starts_a_node(owner, start_node):
 def test_others_start_on_a_file_of_ours(ready_node, start_peer, peer):
     """They pass over the lines that were added, and over what only Valkey knows in a form of its own."""
     announced = ("--availability-zone", "eu-1a", "--cluster-announce-client-port", "30001")
-    bugs = ("--loadmodule", str(Path(__file__).with_name("bugs.py")))
+    bugs = ("--loadmodule", str(Path(__file__).parents[1] / "bugs.py"))
     owner = _owner(ready_node("--cluster-enabled", "yes", *announced, *bugs))
     client = owner.connect()
     my_id = client.call("CLUSTER", "MYID")

@@ -19,7 +19,7 @@ import pytest
 from preloaded import preloaded
 from waiting import wait_until
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 ERRORS = ["ENOBUFS", "ENOMEM", "EPROTO", "EPERM", "EHOSTUNREACH", "EACCES", "ENFILE"]
 FAILURES_PER_S_MAX = 50
 DEADLINE_S = 60

@@ -16,7 +16,7 @@ from ctl.cli import cli
 from shoal.testing import Cluster
 from waiting import wait_until
 
-FORMATS = Path(__file__).parents[1] / "fixtures/formats"
+FORMATS = Path(__file__).parents[2] / "fixtures/formats"
 UNSHARDED = {"cluster-databases": "16", "cluster-unsharded-databases": "yes"}
 DURABLE = {
     "cluster-enabled": "yes", "appendonly": "yes", "appendfsync": "always",

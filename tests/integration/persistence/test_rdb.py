@@ -21,7 +21,7 @@ from shoal.testing.forks import Fork
 from waiting import wait_until
 
 DEADLINE_S = 20.0
-FIXTURES = Path(__file__).parents[1] / "fixtures" / "rdb"
+FIXTURES = Path(__file__).parents[2] / "fixtures" / "rdb"
 DEBUG = ("--enable-debug-command", "yes")
 
 

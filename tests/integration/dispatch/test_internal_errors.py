@@ -25,8 +25,8 @@ from waiting import wait_until
 
 pytestmark = pytest.mark.internal_errors
 
-HERE = Path(__file__).parent
-OPTIONS = ("--loadmodule", str(HERE / "bugs.py"), "--enable-debug-command", "yes", "--appendonly", "yes")
+BUGS = Path(__file__).parents[1] / "bugs.py"
+OPTIONS = ("--loadmodule", str(BUGS), "--enable-debug-command", "yes", "--appendonly", "yes")
 ERROR = "ERR Internal error; the server's log has the details"
 SCRIPT = "redis.call('INCR', 'n') redis.call('RPUSH', 'l', 'a')"
 SLOW_LOG = "node.observe.commandlog:CommandLog.hear_slow"
@@ -384,7 +384,7 @@ def test_closing_a_subscriber_at_its_output_limit_fails(subject: Subject) -> Non
 def test_delivering_a_message_from_another_node_fails(
     new_cluster: Callable[..., Cluster], free_port: Callable[[], int]
 ) -> None:
-    config = {"loadmodule": HERE / "bugs.py", "appendonly": "yes"}
+    config = {"loadmodule": BUGS, "appendonly": "yes"}
     here, there = new_cluster(2, config, node_config=[{"cluster-port": free_port()} for _ in range(2)]).nodes
     subscriber, other, publisher = map(raw_client, (here, here, there))
     subscriber.call("SUBSCRIBE", "news")

@@ -201,7 +201,7 @@ def test_clients_of_a_hot_key_join_one_worker(ready_node):
 
 
 def test_threads_that_the_system_refuses_are_reported_in_a_line(start_node, threaded, tmp_path):
-    module, any_module = tmp_path / "huge_stacks.py", Path(__file__).with_name("bugs.py")
+    module, any_module = tmp_path / "huge_stacks.py", Path(__file__).parents[1] / "bugs.py"
     module.write_text(any_module.read_text() + "import threading\nthreading.stack_size(1 << 60)\n")
     node = start_node(*threaded, "--loadmodule", str(module))
     assert node.exit_status() == 1

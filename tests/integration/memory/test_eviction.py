@@ -74,7 +74,7 @@ def test_memory_stays_at_the_limit_and_the_replica_equal(ready_node, served_by, 
 
 @pytest.fixture(scope="module")
 def bench() -> Iterator[ModuleType]:
-    path = Path(__file__).parents[1] / "bench" / "eviction.py"
+    path = Path(__file__).parents[2] / "bench" / "eviction.py"
     spec = importlib.util.spec_from_file_location("bench_eviction", path)
     assert spec is not None
     assert spec.loader is not None
