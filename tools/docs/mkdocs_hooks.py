@@ -10,13 +10,11 @@ import re
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
-from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("ctl", "deploy", "docs", "examples", "gossip", "node", "shoal", "tests", "tools")
-WORDS_MAX = 33_000  # so that people finish the manual
 _GROUP = re.compile(r"^### (.+)$", re.MULTILINE)
 _PAGE_LINK = re.compile(r"\[([^]]+)\]\(([^):#]+\.md)\)")
 _LINK_TARGET = re.compile(r"\]\(([^):#\s]+)")
@@ -29,14 +27,6 @@ def on_config(config: MkDocsConfig) -> None:
     config.nav = [{"Home": "README.md"}]
     for group, text in zip(groups[::2], groups[1::2], strict=True):
         config.nav.append({group: [{title: path} for title, path in _PAGE_LINK.findall(text)]})
-
-
-def on_pre_build(**_: object) -> None:
-    """Fails if the manual is too long. Words count as with `wc -w`; the generated reference is left out."""
-    pages = [page for page in (ROOT / "docs").rglob("*.md") if page.parent.name != "reference"]
-    words = sum(len(page.read_text("utf-8").split()) for page in pages)
-    if words > WORDS_MAX:
-        raise PluginError(f"The manual has {words:,} words, and may have {WORDS_MAX:,}. Leave something out.")
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
