@@ -4,8 +4,6 @@
 until the verb's options are needed.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ Every failure that a user can run into is a CtlError: one line, a hint on what t
 exception is a bug in ctl.
 """
 
-from __future__ import annotations
-
 EXIT_OK = 0
 EXIT_FAILED = 1
 EXIT_USAGE = 2

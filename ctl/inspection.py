@@ -9,8 +9,6 @@ of their passwords. Sources: the pages of CONFIG GET, FUNCTION LIST, ACL LIST, C
 COUNTKEYSINSLOT and CLUSTER GETSLOTMIGRATIONS.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Mapping, Sequence

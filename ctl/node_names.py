@@ -9,8 +9,6 @@ The first rule with a match decides:
 4. the start of its ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import ip_address

@@ -3,8 +3,6 @@
 Such an address may be a name, a Service or a tunnel, so any member may answer there, but no other cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -9,8 +9,6 @@ Pure data: built by `ctl.core.execute.read.gather` from replies, read by plans a
 Source of the formats: the pages of CLUSTER NODES, CLUSTER INFO and INFO.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Set, Sized

@@ -5,8 +5,6 @@ always prints such characters as escapes: `ctl.core.render.console` and `ctl.cli
 module, and JSON output uses JSON's own escapes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 No message repeats any part of a URL that cannot be parsed, since any part may be the password.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from urllib.parse import unquote

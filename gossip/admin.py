@@ -6,8 +6,6 @@ are saved, and reach other nodes through heartbeats like everything else.
 Source: the pages of the CLUSTER subcommands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from gossip.admin_options import FailoverMode as FailoverMode

@@ -1,7 +1,5 @@
 """The options of administrative commands, which a server parses without importing the state machine."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -49,8 +49,6 @@ while writing it has promised nothing yet, and data lost in a power failure was 
 Source: the CLUSTER NODES page; files of Redis 7.0.15 in tests/fixtures/nodes_conf.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace

@@ -10,8 +10,6 @@ in a crash is the same as not having heard it yet. It waits the longer the large
 at all in a small one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -23,8 +23,6 @@ They share a `Context` and do not know the core. `gossip.parts` connects them an
 Source: the Redis cluster specification.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from random import Random

@@ -14,8 +14,6 @@ sent before it would survive a crash. A message sent on many links is the same o
 is encoded only once.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple

@@ -13,8 +13,6 @@ Source: the Redis cluster specification, "Cluster current epoch", "Configuration
 resolution".
 """
 
-from __future__ import annotations
-
 from gossip.context import Context
 from gossip.effects import LogLevel
 from gossip.errors import ClusterError

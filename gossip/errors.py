@@ -3,8 +3,6 @@
 A violation of our own preconditions is an AssertionError and has no class here.
 """
 
-from __future__ import annotations
-
 
 class WireError(Exception):
     """A peer violated the cluster bus protocol; its link is dropped, and the message is logged."""

@@ -42,8 +42,6 @@ just elected it. A complete roll call ends these delays (`gossip.fencing.confirm
 Source: `cluster-require-full-coverage`; the Redis cluster specification, "Availability".
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from gossip.bus.duplicate_ids import DuplicateIds

@@ -13,8 +13,6 @@ Health. `pfail` is our own suspicion, `failed` the verdict of a majority of vote
 All times are Unix milliseconds, 0 for "never" or "none".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ strings, epochs and offsets unsigned 64-bit integers, times on the wire whole se
 Source: the Redis cluster specification, "Cluster bus" and "Nodes handshake".
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import NamedTuple
 

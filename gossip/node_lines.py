@@ -6,8 +6,6 @@ This checks only the syntax, since a reply may come from a server with flags tha
 Source: the CLUSTER NODES page.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

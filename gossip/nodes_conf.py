@@ -1,7 +1,5 @@
 """Saves a node's state as a nodes.conf, and loads it. `gossip.conf_format` has the file's syntax."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

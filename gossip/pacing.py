@@ -10,8 +10,6 @@ The bus is *congested* during such changes, and while many PONGs take long. Node
 are no sign of that, so a silent zone is detected as quickly as a single node.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from gossip.member import Member

@@ -5,8 +5,6 @@ A part gets the parts that it calls in its constructor, so they are built from t
 change. They run after every input, in the order of `apply_consequences`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.admin import Admin

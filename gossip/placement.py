@@ -1,7 +1,5 @@
 """Chooses voters so that the loss of one availability zone or host leaves a majority."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from typing import Literal, NamedTuple

@@ -9,8 +9,6 @@ Only a PONG on our own link proves that the member has seen our PING, so only th
 Source: the Redis cluster specification, "Heartbeat and gossip messages".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from gossip.bus.detector import FailureDetector

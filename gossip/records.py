@@ -7,8 +7,6 @@ An *active* record names the nodes that have every confirmed write. A *reserved*
 already bars elections by Redis's rule. A *retired* one means the same as none.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The core's settings, and the interface it needs from the node that hosts it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import Enum

@@ -10,8 +10,6 @@ one slot, so it lives on one shard, and is replicated, failed over and moved lik
 Source: the Redis cluster specification, "Key distribution model" and "Hash tags".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 

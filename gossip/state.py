@@ -18,8 +18,6 @@ ownership to other nodes, and any claim may take the slot.
 Source: the Redis cluster specification, "Hash slots configuration propagation".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from random import Random

@@ -5,8 +5,6 @@ old entry in the heap, to be dropped when it reaches the top. Prefer not to post
 and let its handler check again and set a new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush
 

@@ -12,8 +12,6 @@ share a node. Either set may be Redis's rule.
 Source: joint consensus, https://raft.github.io/raft.pdf, section 6.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -58,8 +58,6 @@ we skip a frame of an unknown type, as Redis does, and also an unknown or malfor
 Source: the Redis cluster specification, "Cluster bus"; the frames in tests/fixtures/bus.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """`shoal-node`, or `python -m node [file.conf] [--directive value ...]`; node.app.start does the work."""
 
-from __future__ import annotations
-
 import sys
 from typing import NoReturn
 

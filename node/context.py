@@ -4,8 +4,6 @@ A service takes the context as its only positional argument, and its other depen
 context holds no service, so a constructor still shows which services it depends on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

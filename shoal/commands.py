@@ -5,8 +5,6 @@ overwrites files of the earlier one, and the mixture fails with a puzzling error
 Each of our packages therefore carries a marker, which every command checks first.
 """
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 from types import ModuleType

@@ -3,8 +3,6 @@
 pytest loads this module in every run, so it imports `shoal.testing` only when a test asks for a fixture.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

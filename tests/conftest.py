@@ -2,8 +2,6 @@
 that waits for a condition (tests/support/waiting.py).
 """
 
-from __future__ import annotations
-
 import gc
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Reads the nodes' audit logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -4,8 +4,6 @@ Every node has each change of a user or directive, and every primary records its
 through a proxy port. So equal entries of different nodes are one change, if their times are close.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

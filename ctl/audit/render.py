@@ -1,7 +1,5 @@
 """Shows the audit log as lines and as JSON."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """`ctl cluster autopilot`"""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

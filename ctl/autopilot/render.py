@@ -1,7 +1,5 @@
 """The autopilot's log and its plan, as text and as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime
 

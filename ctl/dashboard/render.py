@@ -4,8 +4,6 @@
 each inspection, and `failovers` when a new failover is known. Wall-clock times are in seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

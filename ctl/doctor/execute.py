@@ -7,8 +7,6 @@ Facts that a node lacks, or denies to this user, are left out, as in `ctl.core.e
 Sources: the pages of SLOWLOG GET, COMMANDLOG GET and ACL GETUSER.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """`ctl cluster explain`"""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

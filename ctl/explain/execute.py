@@ -1,7 +1,5 @@
 """Asks the nodes for the facts that an explanation needs: the key, the slot's keys, failure reports."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from ctl.core.execute.connect.fleet import Fleet, concurrently

@@ -1,7 +1,5 @@
 """An explanation as sentences with their evidence below."""
 
-from __future__ import annotations
-
 from rich.console import Console
 from rich.text import Text
 

@@ -6,8 +6,6 @@ another client has one running, ctl reads its results so far and does not stop i
 Source: https://redis.io/commands/hotkeys-get/
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

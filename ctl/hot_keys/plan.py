@@ -1,7 +1,5 @@
 """Ranks tracked keys by CPU time or traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

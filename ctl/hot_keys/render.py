@@ -1,7 +1,5 @@
 """Shows hot keys as a table and as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.console import Console

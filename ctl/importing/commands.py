@@ -1,7 +1,5 @@
 """`ctl cluster import`"""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from contextlib import suppress

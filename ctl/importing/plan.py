@@ -1,7 +1,5 @@
 """Plans an import: its preconditions, what it copies, and its risks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """What a deployed cluster consists of, and the files that its machines get."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import ip_address

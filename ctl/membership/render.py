@@ -4,8 +4,6 @@ Creation ends only when the cluster is healthy, so the status is always `ok`, ev
 the requested shape.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

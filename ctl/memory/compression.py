@@ -4,8 +4,6 @@ It follows the node's rules (`node.engine.strings.compressed`): a part of the sa
 and the rest is compressed with it.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import NamedTuple

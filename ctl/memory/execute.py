@@ -10,8 +10,6 @@ that are repeated use them sparingly.
 Sources: the pages of SCAN, MEMORY USAGE, TYPE, PTTL and OBJECT FREQ.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass

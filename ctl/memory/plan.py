@@ -7,8 +7,6 @@ ranked as if it had been as large as the largest one dropped. So a large prefix 
 small ones, and the error of its figure has a known bound.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """A scan of keys: its progress bar, its tables and its JSON form."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict

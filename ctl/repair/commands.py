@@ -1,7 +1,5 @@
 """`ctl cluster fix`"""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import cast
 

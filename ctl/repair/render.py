@@ -1,7 +1,5 @@
 """What `ctl cluster fix` is about to do, what it leaves alone, and which keys are on two nodes."""
 
-from __future__ import annotations
-
 from rich.console import Console
 from rich.text import Text
 

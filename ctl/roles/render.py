@@ -1,7 +1,5 @@
 """What `ctl cluster voters` shows."""
 
-from __future__ import annotations
-
 from rich.console import Console
 from rich.text import Text
 

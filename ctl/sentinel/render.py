@@ -1,7 +1,5 @@
 """A primary, its replicas and their sentinels as tables and as JSON."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

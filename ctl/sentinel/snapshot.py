@@ -8,8 +8,6 @@ Pure data, built by `ctl.sentinel.execute.gather` from replies. Source of the fi
 REPLICAS and SENTINELS, and the page of INFO.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace

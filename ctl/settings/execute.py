@@ -1,7 +1,5 @@
 """The step that sets directives on the nodes, saves them, and sets them back if a node refuses."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace

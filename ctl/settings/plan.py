@@ -1,7 +1,5 @@
 """Sets directives on all nodes: records their current values, and checks every node before changing any."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A simulation's report: on the terminal, as JSON, and as a page with the drills' pictures."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 

@@ -1,7 +1,5 @@
 """The options that `import` and `verify` share: how to reach the source, and which of its keys count."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

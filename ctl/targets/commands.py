@@ -1,7 +1,5 @@
 """`ctl cluster targets`"""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """The address of each node's metrics, from its own address, `metrics-port` and `metrics-bind`."""
 
-from __future__ import annotations
-
 from ctl.errors import CtlError, UnreachableError
 from ctl.inspection import Inspection
 from ctl.snapshot import Address, Member

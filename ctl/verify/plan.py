@@ -1,7 +1,5 @@
 """The results of a verification, and the comparison of two summarised values."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field

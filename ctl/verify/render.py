@@ -1,7 +1,5 @@
 """The report of `ctl cluster verify`, as lines and as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

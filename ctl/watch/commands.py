@@ -1,7 +1,5 @@
 """`ctl cluster watch`"""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Sequence

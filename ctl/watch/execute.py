@@ -1,7 +1,5 @@
 """Polls a cluster. A node that does not answer in time does not hold up the others."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ The screen never scrolls. From the top it shows the state, totals, the slot map 
 each primary's share, moves in progress, the nodes, and the latest events in the remaining rows.
 """
 
-from __future__ import annotations
-
 import string
 import time
 from collections import deque

@@ -10,8 +10,6 @@ With WATCH this takes three round trips, and a script must be sent and cached; h
 Arguments: none. The setting cas.digest-bytes (8) is the length of a digest.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from node.modules.api import (

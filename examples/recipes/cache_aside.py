@@ -6,8 +6,6 @@ invalidation leaves a tombstone for a few seconds, and readers store with NX: wh
 replaced.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -10,8 +10,6 @@ Keys that change more often than they are read are better read with `plain`: eac
 told.
 """
 
-from __future__ import annotations
-
 from redis.cache import CacheConfig, CacheFactory
 from redis.cluster import ClusterNode, RedisCluster
 

@@ -5,8 +5,6 @@ needed.
 A. Vattani, F. Chierichetti, K. Lowenstein, "Optimal probabilistic cache stampede prevention", VLDB 2015.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import time

@@ -11,8 +11,6 @@ may set it back, and two holders get the same token.
 Read the resource only after `acquire`. If a write is refused, acquire the lock again and start over.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import uuid
 from collections.abc import Callable

@@ -8,8 +8,6 @@ work and before the acknowledgement), so work must not mind.
 A failover can lose the newest jobs, unless the cluster is in the durable mode.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from redis.cluster import RedisCluster

@@ -5,8 +5,6 @@ world writes to is better split (by league, by region), and the tops merged by t
 does.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable
 

@@ -5,8 +5,6 @@ whole cluster. A write is visible to the next query. What a visitor types is pas
 never read as query syntax. The suggestions are a key of their own, which the application keeps up to date.
 """
 
-from __future__ import annotations
-
 import re
 
 from redis.cluster import RedisCluster

@@ -6,8 +6,6 @@ evenly. A request is let through while that is at most `burst - 1` periods ahead
 and writes; its clock is the node's.
 """
 
-from __future__ import annotations
-
 from redis.cluster import RedisCluster
 
 _TAKE = """

@@ -5,8 +5,6 @@ The first reader who finds little time left takes a short lock and hands the loa
 that reader too, gets the value that is there. What nobody reads expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Executor, ThreadPoolExecutor
 

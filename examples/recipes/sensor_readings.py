@@ -4,8 +4,6 @@ A sensor's two series share a hash tag, because a compaction rule needs both in 
 the cluster, and any node answers a query by label for all of them.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from redis.cluster import RedisCluster

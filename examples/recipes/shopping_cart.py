@@ -4,8 +4,6 @@ A cart is one key, so each command on it is atomic, and two clients that add at 
 name goes into a path as a JSON string, so that no name can be read as the syntax of paths.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -8,8 +8,6 @@ Searches go on while slots move and after a primary has died: redis-py asks agai
 In earnest a model turns texts into vectors. `embed` below counts groups of three letters, which needs none.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import struct

@@ -5,8 +5,6 @@ The waiters block on a list, in the cluster, not in a loop: BLMOVE from the list
 element there, so one push wakes them all. If the loader dies, its lock expires and the next caller loads.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 

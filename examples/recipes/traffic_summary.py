@@ -5,8 +5,6 @@ one. A top-k keeps the most requested pages, and a t-digest the distribution of 
 forget, so give each day a summary of its own and let it expire.
 """
 
-from __future__ import annotations
-
 from redis.cluster import RedisCluster
 from redis.exceptions import ResponseError
 

@@ -4,8 +4,6 @@ one caller loads it again; after the hard one it is gone.
 The soft one is a key of its own that expires: whoever sets it again (NX) is the one who loads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from redis.cluster import RedisCluster

@@ -10,8 +10,6 @@ What is acknowledged and not yet saved lives in the cluster alone. A failover ca
 is in the durable mode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from redis.cluster import RedisCluster

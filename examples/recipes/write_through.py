@@ -5,8 +5,6 @@ Two writers may reach the cache in another order than the database. So each valu
 the database gave it, and a script keeps the newer one: it runs alone on the node that owns the key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from redis.cluster import RedisCluster

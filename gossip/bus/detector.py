@@ -32,8 +32,6 @@ cluster, and broadcasts if nobody else has.
 Source: the Redis cluster specification, "Failure detection" and "Heartbeat and gossip messages".
 """
 
-from __future__ import annotations
-
 from gossip.bus.links import BusLinks
 from gossip.bus.sender import Sender, open_links
 from gossip.context import Context, TimedTask

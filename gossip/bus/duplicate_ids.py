@@ -31,8 +31,6 @@ cannot protect the data; `gossip.elections.succession` does. For the sake of rep
 such as redis-server, we send replicas nothing while any member says that our id lives elsewhere.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from gossip.bus.links import RETRY_MS, BusLinks

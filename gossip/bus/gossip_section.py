@@ -18,8 +18,6 @@ know yet that we support them; that says nothing about its host name.
 Source: the Redis cluster specification, "Heartbeat packet content"; the page of CLUSTER FORGET.
 """
 
-from __future__ import annotations
-
 from gossip.bus.detector import FailureDetector
 from gossip.bus.handshake import Handshake
 from gossip.bus.selection import RANDOM_ENTRIES

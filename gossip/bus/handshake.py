@@ -24,8 +24,6 @@ wrote nodes.conf, so after a start it also learns it from the first PING of a me
 Source: the Redis cluster specification, "Nodes handshake".
 """
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 from gossip.bus.duplicate_ids import DuplicateIds

@@ -18,8 +18,6 @@ it and them further. So in a large cluster a round that starts late, or on a con
 Source: the Redis cluster specification, "Heartbeat and gossip messages".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from operator import attrgetter

@@ -12,8 +12,6 @@ other one by one, which costs more than all at once, and takes the CPU from a no
 These are ordinary heartbeats, which Redis and Valkey understand. If one is lost, gossip does the rest.
 """
 
-from __future__ import annotations
-
 from gossip.bus.sender import Sender, open_links
 from gossip.context import SMALL_MEMBERS_MAX, Context, TimedTask
 from gossip.member import Link, Member

@@ -18,8 +18,6 @@ time, and is at least one node timeout old. The node may be healthy and only the
 The core gives each link a number, and never reuses one.
 """
 
-from __future__ import annotations
-
 from gossip.context import Context, TimedTask
 from gossip.effects import CloseLink, LogLevel, OpenLink
 from gossip.member import Link, LinkId, Member, same_shard

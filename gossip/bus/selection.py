@@ -17,8 +17,6 @@ first PING on a link, a broadcast, keeping in touch with a majority, and the ans
 large cluster a replica's first entry there is its primary, without which a newcomer could not place it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import chain

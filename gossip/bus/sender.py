@@ -8,8 +8,6 @@ own.
 Source: the Redis cluster specification, "Heartbeat and gossip messages" and "Heartbeat packet content".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from gossip.bus.selection import RANDOM_ENTRIES, select

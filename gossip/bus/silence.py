@@ -28,8 +28,6 @@ the voters to search.
 Nodes take part only if their headers say so: any other primary would serve on beside its successor.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from gossip.bus.detector import FailureDetector

@@ -15,8 +15,6 @@ a new epoch without a leader. Nodes that know this value acknowledge nothing, so
 FORCE and TAKEOVER elect a node that is not eligible too. It is then the only one in sync.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -12,8 +12,6 @@ The primary may still count an acknowledgement of this node's previous process. 
 only once their senders acknowledge no more (`gossip.durable.candidate`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

@@ -8,8 +8,6 @@ A lease is a voter's promise to report, to whoever is elected next, how long the
 reads. Leases are not saved. After a start or a change of the voters, every shard counts as just having one.
 """
 
-from __future__ import annotations
-
 from gossip.bus.sender import Sender, gossip_entries
 from gossip.context import Context
 from gossip.elections.presence import LivenessCheck

@@ -14,8 +14,6 @@ The previous primary stays in sync after an election, so its successor confirms 
 covers its lease: the leader neither shrinks nor raises the floor before earlier leases have ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial

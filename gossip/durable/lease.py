@@ -12,8 +12,6 @@ It counts from when the leader *sent* its request, and has two sources:
 An idle shard asks nobody. An answer that arrives late still covers the commands that ran before the request.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from gossip.context import Context, TimedTask

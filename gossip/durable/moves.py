@@ -18,8 +18,6 @@ EXPECTED and GIVEN *bar* the slots: whatever gossip says, the shard does not ser
 until a move brings them here, or an operator assigns them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from gossip.bus.sender import Sender, open_links

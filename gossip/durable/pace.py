@@ -8,8 +8,6 @@ Looks are coarse, but a bad round proves a lag of `SLOW_MS`, so a replica with l
 lasting majority of bad rounds to become slow, and a long run without any to recover. So none flaps.
 """
 
-from __future__ import annotations
-
 SLOW_MS = 200
 SLOW_FACTOR = 2
 """The lag must also be this many times what the others took. Equal disks are out of step by one fsync."""

@@ -9,8 +9,6 @@ chosen. A round that fails may still take effect, when a later one finds its val
 Source: Rystsov, "CASPaxos: Replicated State Machines without logs".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Connects the parts of the protocol to the core: who gets which message, and who acts after an input."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -5,8 +5,6 @@ so a chosen value spreads from any node that has it. A node saves the record bef
 returns to an earlier one.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Container, Iterable
 from typing import NamedTuple

@@ -8,8 +8,6 @@ All this is a matter of availability. Both elections follow the usual rules. So 
 stand-in that restarts is a primary like any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from gossip.bus.sender import Sender

@@ -66,8 +66,6 @@ Source: the Redis cluster specification, "Replica election and promotion", "Mast
 request", "Replica rank".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from operator import attrgetter
 

@@ -29,8 +29,6 @@ a new one, and so does a restart.
 Source: the page of CLUSTER FAILOVER.
 """
 
-from __future__ import annotations
-
 from gossip.bus.sender import Sender
 from gossip.context import Context, ManualFailoverState, TimedTask
 from gossip.effects import BecomePrimary, FollowPrimary, LogLevel, PauseWrites, ResumeWrites

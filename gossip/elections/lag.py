@@ -19,8 +19,6 @@ A manual failover does not wait, unless another server asks for it after the ver
 a record: it has stricter rules.
 """
 
-from __future__ import annotations
-
 from gossip.bus.sender import Sender, open_links
 from gossip.context import Context
 from gossip.member import Member, RequiredOffset

@@ -16,8 +16,6 @@ Before a replica stands, and before a voter votes, each checks its own evidence:
 A manual failover skips all these checks.
 """
 
-from __future__ import annotations
-
 from gossip.context import Context
 from gossip.member import Member
 from gossip.settings import StreamState

@@ -12,8 +12,6 @@ replica moves there when all of these hold:
 Source: the Redis cluster specification, "Replica migration".
 """
 
-from __future__ import annotations
-
 from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.elections.failover import RoleChanges

@@ -24,8 +24,6 @@ A sibling that is down may be further ahead, so it gets START_MS to appear befor
 A replica that is silent for too long comes too late. A shard with a record follows `gossip.durable` instead.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from gossip.bus.sender import Sender

@@ -29,8 +29,6 @@ The gap is no evidence against other nodes either: their pending timeouts are ex
 (`FailureDetector.shift`).
 """
 
-from __future__ import annotations
-
 from gossip.bus.gossip_section import UNREACHABLE
 from gossip.bus.sender import Sender
 from gossip.context import Context, TimedTask

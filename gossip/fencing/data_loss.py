@@ -17,8 +17,6 @@ An empty primary has more at stake. It waits twice as long, a replica must have 
 (`Host.replicas_in_step`), and only a failed one is gone.
 """
 
-from __future__ import annotations
-
 from gossip.context import Context, TimedTask
 from gossip.effects import LogLevel
 from gossip.member import Member, same_shard

@@ -42,8 +42,6 @@ Source: the Redis cluster specification, "Hash slots configuration propagation" 
 failovers during a slot migration, Valkey 8.
 """
 
-from __future__ import annotations
-
 from gossip.bus.sender import Sender
 from gossip.context import Context
 from gossip.effects import LogLevel, OldKeysFound, SlotsLost

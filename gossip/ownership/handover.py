@@ -24,8 +24,6 @@ Source: the Redis cluster specification, "Hash slots configuration propagation";
 migration, which asks neither question.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.bus.sender import Sender

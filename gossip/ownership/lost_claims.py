@@ -20,8 +20,6 @@ when nobody has claimed it for a node timeout.
 None of this deletes keys: see `gossip.ownership.claims`.
 """
 
-from __future__ import annotations
-
 from gossip.bus.sender import Sender
 from gossip.context import Context
 from gossip.effects import LogLevel

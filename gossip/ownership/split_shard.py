@@ -14,8 +14,6 @@ The wait is not recorded in nodes.conf. After a restart during it, the keys are 
 ones (`Admin.adopt_keys`), and so is the shard id.
 """
 
-from __future__ import annotations
-
 from gossip.bus.sender import Sender
 from gossip.context import Context
 from gossip.effects import LogLevel, SlotsLost

@@ -6,8 +6,6 @@ that Redis writes, and Redis reads ours.
 Source: sentinel.conf of Redis 7.0, including its error messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from random import Random

@@ -4,8 +4,6 @@ Each input to the core sets `now_ms`. The core's parts change the state and reco
 the batch in the order that `gossip.sentinel.effects` promises.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

@@ -20,8 +20,6 @@ ODOWN, TILT), discovery (replicas, sentinels and the current primary), election,
 reconfigurer (misconfigured replicas), operator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random

@@ -15,8 +15,6 @@ monitoring, but neither judge nor act.
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 """
 
-from __future__ import annotations
-
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import AskOther, KillScript, Level
 from gossip.sentinel.messages import IsDownRequest

@@ -5,8 +5,6 @@ Under each primary, a sentinel is known by its run id. A sentinel that comes bac
 with another run id at the same address, replaces the old entry.
 """
 
-from __future__ import annotations
-
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import Level, ReconfigureClients
 from gossip.sentinel.info import InfoReport

@@ -4,8 +4,6 @@ A batch starts with Persist if durable state has changed, so that we never send 
 crash could undo. Events and scripts follow, then the network effects.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

@@ -17,8 +17,6 @@ long as a majority has kept its files: a vote that nobody remembers cannot be re
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/, "Configuration epochs"
 """
 
-from __future__ import annotations
-
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import AskOther, Level
 from gossip.sentinel.messages import IsDownReply, IsDownRequest

@@ -1,7 +1,5 @@
 """Errors of the sentinel's core."""
 
-from __future__ import annotations
-
 
 class SentinelError(Exception):
     """An operator's command that cannot be carried out. `code` is the first word of the reply."""

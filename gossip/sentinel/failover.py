@@ -16,8 +16,6 @@ were dead, but only if its link is up. We still ask for votes, to make sure that
 this epoch. If no majority can be reached, the operator's command is enough.
 """
 
-from __future__ import annotations
-
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.discovery import Discovery
 from gossip.sentinel.effects import Crash, Follow, HandOver, Level, SaveRole

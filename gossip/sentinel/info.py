@@ -1,7 +1,5 @@
 """Parses a server's INFO into the fields that a sentinel needs."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

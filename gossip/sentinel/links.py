@@ -7,8 +7,6 @@ A refused connection is evidence. If an instance has answered before, and its ho
 least `EVIDENCE_MS` apart, the process is dead. `InstanceLink.dead` shows that long before a timeout would.
 """
 
-from __future__ import annotations
-
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import AskInfo, Close, Level, Open, PublishHello, SendPing
 from gossip.sentinel.messages import Hello

@@ -7,8 +7,6 @@ It identifies the sender, and gives a primary's name, address and config epoch. 
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

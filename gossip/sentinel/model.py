@@ -6,8 +6,6 @@ address. A sentinel that shares many primaries with us has one link, and one ins
 The terms on the wire and in files (master, slave, run id) are Redis's, since clients and scripts read them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import Enum, IntFlag

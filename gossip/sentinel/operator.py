@@ -1,7 +1,5 @@
 """The operator's commands, and start-up."""
 
-from __future__ import annotations
-
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.discovery import Discovery
 from gossip.sentinel.effects import Level

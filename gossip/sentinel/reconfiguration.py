@@ -10,8 +10,6 @@ A replica that follows another server may be waiting its turn, since a failover 
 `parallel-syncs` at a time. We leave it to that leader for as long as that may take, unless the leader dies.
 """
 
-from __future__ import annotations
-
 from gossip.sentinel.context import SentinelContext
 from gossip.sentinel.effects import Follow, Level
 from gossip.sentinel.election import majority

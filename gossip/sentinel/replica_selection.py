@@ -8,8 +8,6 @@ Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/,
 priority"
 """
 
-from __future__ import annotations
-
 from gossip.sentinel.model import Master, Replica, Role, SentinelState
 
 _PINGS_UNANSWERED = 5

@@ -1,7 +1,5 @@
 """Settings: global periods (SENTINEL DEBUG), and the options of each primary (SENTINEL SET)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

@@ -1,7 +1,5 @@
 """What the checkers of data see of `gossip.testing.cluster`, which imports them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Virtual time: runs scheduled actions in a deterministic order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heappop, heappush
 

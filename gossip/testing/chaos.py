@@ -1,7 +1,5 @@
 """Random faults drawn from a seed, and complete simulation runs with them (`play`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import Random

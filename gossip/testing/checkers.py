@@ -15,8 +15,6 @@ Source: the Redis cluster specification, "Replica election and promotion" and "H
 propagation".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -17,8 +17,6 @@ Nodes are counted from 1, as in scenarios. A node is a machine with an address, 
 A run is determined by its seed. `trace` records what happened; `digest` is a checksum over every effect.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping

@@ -9,8 +9,6 @@ A new primary starts a new history at its current offset in the previous one; `p
 A host may also have keys (`gossip.testing.keys`): numbers, by slot. A replica in sync has its source's keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

@@ -6,8 +6,6 @@ once, in order. It offers the faults that tests of single rules need: `kill` a n
 faults, use `gossip.testing.cluster`.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections import deque
 from collections.abc import Callable

@@ -8,8 +8,6 @@ After an unfinished move a key may end up on a node that does not own its slot. 
 operator finds it there. A replica's copy does not count, as its primary's data replaces it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

@@ -1,7 +1,5 @@
 """A careless operator who moves slots in a simulated cluster while it has faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import Random

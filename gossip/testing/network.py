@@ -18,8 +18,6 @@ All randomness comes from the `Random` handed in, and nothing iterates over a se
 Pending actions are `partial`s, not closures, so that a network can be pickled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum

@@ -36,8 +36,6 @@ One step per line; `#` starts a comment. First the cluster, then what happens to
 The trace leaves out times and log lines. The invariants of `gossip.testing.checkers` hold in every scenario.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Random faults for sentinels and their servers, drawn from a seed, and complete runs with them (`play`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -7,8 +7,6 @@ process waits and later arrives in order, and a dead process refuses connections
 Checked at all times: no epoch has two leaders for one primary. `unsettled` says what is wrong at the end.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

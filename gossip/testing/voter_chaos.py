@@ -6,8 +6,6 @@ change's own messages instead. The seed chooses the cluster's shape, its first v
     python -m gossip.testing.voter_chaos 0 5000    # plays these seeds, and counts what happened
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable

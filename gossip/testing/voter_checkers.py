@@ -8,8 +8,6 @@
 Majorities are counted here again, from the votes on the wire, so that a fault in the core's count shows.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from itertools import combinations

@@ -29,8 +29,6 @@ proposer, or expires.
 Source: Lamport, "Paxos Made Simple".
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from zlib import crc32

@@ -8,8 +8,6 @@ own. The nodes take turns in the order of their ids, once the candidates have st
 That also lets `ctl` go first. A return to Redis's rule stands, unless the cluster was too small since.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from gossip.context import Context, TimedTask

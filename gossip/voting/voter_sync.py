@@ -15,8 +15,6 @@ So are the nodes of another cluster that has slots or voters of its own, and nod
 cluster had under an earlier origin.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from gossip.bus.handshake import Handshake

@@ -7,8 +7,6 @@ However many users a server has, most have the same command set as others, and t
 a user's memory. So users share them: a set in use is never changed, only copied (`node.acl.rules`).
 """
 
-from __future__ import annotations
-
 from node.registry.command import Command
 from node.registry.spec import Flag
 

@@ -5,8 +5,6 @@ Built from the declarations before any rename-command, so that renaming a comman
 Source: https://redis.io/docs/management/security/acl/, "Command categories"
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cached_property
 

@@ -7,8 +7,6 @@ with `#`, and anything after a `#` that stands alone. ACL SAVE keeps the comment
 Source: https://redis.io/docs/management/security/acl/, "Use an external ACL file"
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from node.acl.rules import RuleError, RuleParser, UnknownNameError, UnmatchedError, merged, valid_name

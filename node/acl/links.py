@@ -4,8 +4,6 @@ The client's own node has checked that command, and then composes further reques
 A script that runs on a link gets none of these exceptions.
 """
 
-from __future__ import annotations
-
 from node.acl.user import User
 from node.registry.command import Command
 

@@ -6,8 +6,6 @@ that keeps retrying fills one entry and not the whole log.
 Source: https://redis.io/commands/acl-log/
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass

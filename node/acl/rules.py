@@ -11,8 +11,6 @@ Rules are applied in order, to a copy of the user: either all of them take effec
 Source: https://redis.io/docs/management/security/acl/, "ACL rules"; Valkey 9.1 for databases
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 

@@ -7,8 +7,6 @@ command sets are shared (`node.acl.allowed`).
 Source: https://redis.io/docs/management/security/acl/, "Selectors"
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import IntEnum
 

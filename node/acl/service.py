@@ -12,8 +12,6 @@ deleted, or if they lose access to a channel that they have subscribed to.
 Source: https://redis.io/docs/management/security/acl/
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress

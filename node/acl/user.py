@@ -3,8 +3,6 @@
 Source: https://redis.io/docs/management/security/acl/
 """
 
-from __future__ import annotations
-
 from node.acl.selector import Selector
 from node.acl.uses import Access, names_databases, needed_of, uses_database
 from node.client.client import Client

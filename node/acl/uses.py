@@ -10,8 +10,6 @@ Source: https://redis.io/docs/management/security/acl/, "Key permissions", "Allo
 https://valkey.io/topics/acl/, "Database permissions"
 """
 
-from __future__ import annotations
-
 from enum import IntFlag
 from typing import NamedTuple
 

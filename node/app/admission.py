@@ -8,8 +8,6 @@ newest, so applications can fill neither.
 Source: redis.conf's chapters on maxclients, protected-mode, timeout and client buffers.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import socket

@@ -5,8 +5,6 @@ always-show-logo; otherwise one line with mode and port. Then warnings and `Serv
 the data is loaded, `Ready to accept connections`, once for each kind of listener.
 """
 
-from __future__ import annotations
-
 import os
 
 from node.base.free_memory import container_bytes

@@ -1,7 +1,5 @@
 """Builds the command table: binds the handlers' services, the ACL rules, and renamed commands."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

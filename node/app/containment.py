@@ -21,8 +21,6 @@ That follows a bug:
 - in background work, such as the cluster bus, slot migration, saving or expiry.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

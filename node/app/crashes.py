@@ -1,7 +1,5 @@
 """Sets up the crash report (node/base/crash.pyx). Its state is the process's, so one node may do this."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -14,8 +14,6 @@ process ids are printed, one per line, and each node waits for one byte from sta
 So the parent can record the ids first; if it exits before that, so do the nodes.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 Source: redis.conf on disable-thp and oom-score-adj; prctl(2); proc(5), oom_score_adj.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path

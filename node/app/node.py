@@ -1,7 +1,5 @@
 """The composition root: creates a node's services from a configuration, and wires them up."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from functools import partial
 from typing import Any

@@ -3,8 +3,6 @@
 Source: redis.conf's chapters on daemonize, pidfile, supervised and maxclients.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

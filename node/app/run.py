@@ -1,7 +1,5 @@
 """Runs a node: opens its sockets, loads its data, and runs its services until a shutdown is requested."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Runs a sentinel: it has no data and no replication, only its sockets and the sentinel task."""
 
-from __future__ import annotations
-
 import trio
 
 from node.app import banner

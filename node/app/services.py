@@ -5,8 +5,6 @@ Nothing here touches a socket or a data file. A service gets the context, and th
 callable that looks it up.
 """
 
-from __future__ import annotations
-
 import random
 import secrets
 from collections.abc import Callable, Mapping, Sequence, Set

@@ -6,8 +6,6 @@ The handlers are Python's own and not trio's, so that the second SIGINT works ev
 loop busy.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Arguments → configuration → a running node, or one of the tools beside it."""
 
-from __future__ import annotations
-
 import sys
 
 import trio

@@ -1,7 +1,5 @@
 """Loads the append-only file into a node, and lists its INFO fields."""
 
-from __future__ import annotations
-
 from node.app.services import Services
 from node.config import table as directives
 from node.observe.info import Derived, Fields, If, Of, Provider, Sources, only_if

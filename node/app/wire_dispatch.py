@@ -1,7 +1,5 @@
 """Registers the services that react to commands and turns, and connects scripts to the dispatcher."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.app.services import Services

@@ -1,7 +1,5 @@
 """Wires up a node's observability: INFO's fields, metrics, monitors, and LATENCY events."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -2,8 +2,6 @@
 nodes.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

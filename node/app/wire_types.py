@@ -1,7 +1,5 @@
 """Applies the directives with the defaults of new filters and time series, now and on every CONFIG SET."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

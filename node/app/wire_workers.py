@@ -1,7 +1,5 @@
 """Creates the worker threads, if the node has any, and reports on them in INFO."""
 
-from __future__ import annotations
-
 import os
 import time
 from functools import partial

@@ -5,8 +5,6 @@ No error of accept is a reason to stop serving. Most leave the connection in the
 and of ctl therefore pauses for `ACCEPT_PAUSE_MS` after an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 
 import trio

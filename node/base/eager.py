@@ -5,8 +5,6 @@ moves to trio for good after a timeout or a loss, and unless it `is_alone` in th
 `in_trio` before a sleep, an event, a cancel scope or a nursery,** which otherwise raise RuntimeError.
 """
 
-from __future__ import annotations
-
 import math
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator

@@ -1,7 +1,5 @@
 """Errors a client caused: their text is the reply."""
 
-from __future__ import annotations
-
 NO_MEMORY_FOR_COMMAND = b"OOM not enough memory for this command"
 
 

@@ -10,8 +10,6 @@ it may have died. So does the absence from a shared proxy port, which is ordered
 Without faults, the cost is one check of an empty set per frame and nothing per command.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Replaces a file so that readers see the old or the new version, even after a power cut."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

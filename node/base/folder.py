@@ -1,7 +1,5 @@
 """A directory that is followed when it is renamed or moved, as a working directory is."""
 
-from __future__ import annotations
-
 import os
 import weakref
 from contextlib import suppress

@@ -13,8 +13,6 @@ The event loop starts the collections. Python would start one in any thread, whi
 engine's memory while the loop, which holds no GIL, is using the allocator.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

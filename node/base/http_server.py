@@ -4,8 +4,6 @@ h11 reads and writes HTTP/1.1, trio handles the sockets, and the handler interpr
 for one page and a few viewers, so requests are small and connections few.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing

@@ -4,8 +4,6 @@ A new version may be installed under a running process. So one that runs for lon
 while it starts.
 """
 
-from __future__ import annotations
-
 import os
 from importlib import import_module
 from pkgutil import iter_modules

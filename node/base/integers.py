@@ -1,7 +1,5 @@
 """The single rule for which byte strings are integers, and the integer bounds."""
 
-from __future__ import annotations
-
 INT64_MIN = -(1 << 63)
 INT64_MAX = (1 << 63) - 1
 

@@ -1,7 +1,5 @@
 """What the directive `cache` stands for. Nodes and ctl share it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 CACHE_VARIABLE = "SHOAL_CACHE"

@@ -4,8 +4,6 @@ The portable implementation is used outside Linux, or if the variable SHOAL_PORT
 `make portable` does. docs/compatibility.md lists what differs for users.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket

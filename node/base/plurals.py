@@ -1,7 +1,5 @@
 """Counts with their nouns, for messages."""
 
-from __future__ import annotations
-
 
 def plural(count: int, noun: str) -> str:
     """Formats a count with its noun: `1 key`, `2 keys`."""

@@ -4,8 +4,6 @@ At exit, Python scans all objects for garbage and frees each one, which writes t
 fork. That takes ten times as long as the rest of the exit, and nothing needs it.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

@@ -1,7 +1,5 @@
 """How many processors this process may keep busy."""
 
-from __future__ import annotations
-
 import math
 import os
 from pathlib import Path

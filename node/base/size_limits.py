@@ -10,8 +10,6 @@ collection that was converted under tighter limits stays as it is.
 Source: redis.conf of Redis 7.2, "ADVANCED CONFIG"; quicklist.c for what the limit of lists means.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 EXEMPT_BACKLOG_BYTES = 10 << 20

@@ -1,7 +1,5 @@
 """Long work split into steps so that other work can run in between: a generator that yields where it can."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from io import BytesIO

@@ -1,7 +1,5 @@
 """Decodes the text files that users write: UTF-8, with or without a byte order mark, and any line ends."""
 
-from __future__ import annotations
-
 import re
 
 _BLANK_LOOKALIKE = re.compile(rb"\xc2\xa0|\xe2\x80[\x80-\x8b]|\xe2\x80\xaf|\xe3\x80\x80|\xef\xbb\xbf")

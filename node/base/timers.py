@@ -4,8 +4,6 @@ One task sleeps until the earliest deadline; scheduling an earlier one wakes it.
 each batch of due callbacks, so that the replies and propagation they caused are sent at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import trio

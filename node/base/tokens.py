@@ -1,7 +1,5 @@
 """Splits and quotes the arguments of a line, as in redis.conf, inline commands and redis-cli."""
 
-from __future__ import annotations
-
 import re
 
 _SPACE = b" \n\r\t\v\f"

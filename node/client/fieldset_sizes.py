@@ -1,7 +1,5 @@
 """The memory of clients' fieldsets (`node.dispatch.fieldsets`), for CLIENT LIST and client eviction."""
 
-from __future__ import annotations
-
 from node.client.client import Client
 
 fieldset_bytes: dict[Client, int] = {}

@@ -1,7 +1,5 @@
 """Access to local-only features: the values yes, no and local of the enable-… directives."""
 
-from __future__ import annotations
-
 
 def is_local(address: bytes) -> bool:
     """Whether a peer, as CLIENT LIST writes it, is on this machine: loopback, or a unix socket (port 0)."""

@@ -2,8 +2,6 @@
 between. The client that asked is blocked meanwhile; one in a transaction or a script is answered at once.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from itertools import chain

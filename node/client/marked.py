@@ -1,7 +1,5 @@
 """The connections that have set one of ctl's marks (`node.base.copy_marks`)."""
 
-from __future__ import annotations
-
 from node.client.client import Client
 
 marked_clients: set[Client] = set()

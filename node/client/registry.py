@@ -7,8 +7,6 @@ a full pause affects everything except commands from replicas and from the prima
 Source: https://redis.io/commands/client-pause/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 

@@ -3,8 +3,6 @@
 Source: the cluster specification, "Multi-keys operations".
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

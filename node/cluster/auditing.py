@@ -1,7 +1,5 @@
 """Describes failovers and slot moves for the audit log. One node records each of them."""
 
-from __future__ import annotations
-
 from gossip.slots import SlotSet
 from gossip.state import ClusterState
 from node.config.table import CLUSTER_MANUAL_FAILOVER_TIMEOUT

@@ -17,8 +17,6 @@ Then the nodes prove that they are members (`node.cluster.opening`). The core kn
 the link for open, so a peer that hangs does not look like a dark machine, and its frames wait.
 """
 
-from __future__ import annotations
-
 import errno
 import select
 import socket

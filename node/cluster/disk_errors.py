@@ -4,8 +4,6 @@ Equal disks fill up together. If the replicas' are full first, the primary refus
 Its error must then name the disks, since no replica is missing.
 """
 
-from __future__ import annotations
-
 from gossip.messages import DISK_NOTES
 from node.cluster.service import Cluster
 from node.persistence.aof.writer import AofWriter

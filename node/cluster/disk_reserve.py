@@ -4,8 +4,6 @@ It would otherwise have to exit, just when its data may be in memory alone. The 
 without a name, so the system frees it however the process ends.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

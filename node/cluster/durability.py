@@ -1,7 +1,5 @@
 """Keeps replication and the append-only file in line with the shard's record (`gossip.durable`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.core import Core

@@ -13,8 +13,6 @@ Source: redis.conf on cluster-preferred-endpoint-type, valkey.conf on cluster-an
 cluster-inside-networks is our own.
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 

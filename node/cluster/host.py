@@ -1,7 +1,5 @@
 """What the gossip core and the router ask about the node's data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache

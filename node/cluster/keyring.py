@@ -11,8 +11,6 @@ Redis, Valkey and 0.14 can prove nothing. A node with a password admits them onl
 and only until every member has a password and can prove it. From then on it `requires_proofs` for good.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from functools import cached_property, lru_cache
 from hashlib import scrypt

@@ -20,8 +20,6 @@ length and lie within one sector, which a disk writes whole or not at all.
 Source: redis.conf, cluster-config-file.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -6,8 +6,6 @@ Each service has its own topic and format. There are two ways to be sure that a 
     a greeting   goes to each peer on every new link, since it may have missed notes, until it answers
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ if it had one slot, and takes the paths of a single server. To keep that true, n
 Each place that would otherwise refuse a request counts it in `Policy.one_shard_requests`.
 """
 
-from __future__ import annotations
-
 from gossip.slots import SLOT_COUNT
 from gossip.state import ClusterState
 from node.base.errors import CommandError

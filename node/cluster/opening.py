@@ -5,8 +5,6 @@ line of the handshake. Other servers answer with a frame, as they do to any stra
 they can prove nothing. A dialler without secrets sends no hello.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 import time

@@ -5,8 +5,6 @@ Lines are copied into a memory mapping of the file, which costs no system call a
 others sync. The unused space consists of empty lines.
 """
 
-from __future__ import annotations
-
 import os
 from mmap import PAGESIZE, mmap
 

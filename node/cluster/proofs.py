@@ -12,8 +12,6 @@ On a client port, `_MEMBER` asks for the first line, and takes the second as its
 `node.cluster.opening` carries the lines on the bus.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Awaitable, Callable

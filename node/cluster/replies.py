@@ -1,7 +1,5 @@
 """Encodes the replies of the CLUSTER subcommands that describe the cluster; `views.py` has their content."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.errors import ClusterError

@@ -12,8 +12,6 @@ Source: the Redis cluster specification, "MOVED redirection", "ASK redirection",
 "Scaling reads using replica nodes".
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection
 

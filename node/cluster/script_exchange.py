@@ -12,8 +12,6 @@ texts that it has forwarded, and answers fetches from those too.
 Function libraries are data, and are replicated. Only a primary that has none fetches them, and only once.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress

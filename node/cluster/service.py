@@ -10,8 +10,6 @@ nodes.conf is written once, and each link gets its frames together. So the furth
 each message costs it.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Hashable, Iterator
 from random import Random

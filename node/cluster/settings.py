@@ -1,7 +1,5 @@
 """Builds the gossip core's settings from the directives, and keeps them in step with CONFIG SET."""
 
-from __future__ import annotations
-
 from gossip.settings import Settings
 from node.base.platform import IS_LINUX
 from node.config import table as directives

@@ -7,8 +7,6 @@ if that has changed. The requests that arrive during a round share the next one.
 A peer that lets a round time out is *silent* until it answers. Meanwhile the count is unknown.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from functools import partial

@@ -4,8 +4,6 @@ Source: https://redis.io/commands/cluster-slots/, cluster-shards, cluster-nodes,
 cluster-links.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The commands, one file per group. Importing a file declares its commands."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from node.base.installation import load_packages

@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/?name=acl
 """
 
-from __future__ import annotations
-
 import secrets
 
 from node.acl.log import AclLogEntry

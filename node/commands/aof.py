@@ -1,7 +1,5 @@
 """The append-only file: BGREWRITEAOF, and WAITAOF, which waits until writes are safe on disks."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.client.blocks import Block

@@ -3,8 +3,6 @@
 The subcommands for client-side caching are in tracking.py, and those that name a connection in identity.pyx.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.acl.service import Acl

@@ -6,8 +6,6 @@ accumulate. Redis 8.8 knows the first seven options of KILL, and only TYPE and I
 Source: https://valkey.io/commands/client-list/, https://valkey.io/commands/client-kill/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/?group=cluster
 """
 
-from __future__ import annotations
-
 from gossip.slots import SLOT_COUNT
 from node.base.errors import CommandError
 from node.client.blocks import Block

@@ -1,7 +1,5 @@
 """Gives commands access to the services that exist only in cluster mode."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

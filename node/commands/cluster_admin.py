@@ -4,8 +4,6 @@ SETSLOT has a file of its own.
 Source: https://redis.io/commands/?group=cluster
 """
 
-from __future__ import annotations
-
 from gossip.admin_options import FailoverMode
 from gossip.slots import SLOT_COUNT, SlotSet
 from node.base.errors import CommandError

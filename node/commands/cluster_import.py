@@ -3,8 +3,6 @@
 Source: Redis 8.8's replies.
 """
 
-from __future__ import annotations
-
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.client import Client

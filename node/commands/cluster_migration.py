@@ -3,8 +3,6 @@
 Source: https://valkey.io/commands/cluster-migrateslots/ and related pages; error texts are Valkey 9's.
 """
 
-from __future__ import annotations
-
 from gossip.slots import SlotSet
 from node.base.errors import CommandError
 from node.client.blocks import Block

@@ -19,8 +19,6 @@ the target's to NODE. So those wait as a read does, until every possible success
 Source: https://valkey.io/commands/cluster-setslot/; error texts are those of Redis 7.2 and Valkey 8.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """The commands for the whole cluster's users and settings (node.shared_settings), and the audit log."""
 
-from __future__ import annotations
-
 from node.acl.service import Acl
 from node.base.errors import CommandError
 from node.client.blocks import Block

@@ -4,8 +4,6 @@ replicas after slots have migrated away.
 Source: https://valkey.io/commands/cluster-flushslot/; the errors are those of Valkey 9.1 and Redis 8.8.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from gossip.slots import SLOT_COUNT

@@ -7,8 +7,6 @@ cluster-slot-stats-enabled asks for them.
 Source: https://valkey.io/commands/cluster-slot-stats/; memory-bytes is of Redis 8.2, operations our own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from gossip.slots import SLOT_COUNT, SlotSet

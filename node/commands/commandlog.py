@@ -1,7 +1,5 @@
 """SLOWLOG and COMMANDLOG, which includes the slow log: see node.observe.commandlog."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.client.blocks import Block

@@ -1,7 +1,5 @@
 """COMMAND: describes the command table to clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from node.base.errors import CommandError

@@ -1,7 +1,5 @@
 """CONFIG: reading and changing directives. The texts of errors are in node.config.config."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from node.base.errors import CommandError

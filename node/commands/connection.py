@@ -1,7 +1,5 @@
 """Commands of the group connection that concern the caller's own client; CLIENT is in client.py."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from node.acl.service import Acl

@@ -1,7 +1,5 @@
 """_COVERAGE: reports which part of the keyspace is here, for `node.proxy.commands.sweep`."""
 
-from __future__ import annotations
-
 from xxhash import xxh3_64_digest
 
 from gossip.slots import SLOT_COUNT, SlotSet

@@ -3,8 +3,6 @@
 This file has the command itself and the subcommands that inspect the server, stall it or reload its data.
 """
 
-from __future__ import annotations
-
 import time
 from typing import NoReturn
 

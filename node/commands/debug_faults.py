@@ -1,7 +1,5 @@
 """DEBUG FAULT: controls the fault injection of `node.base.faults`, for drills."""
 
-from __future__ import annotations
-
 import re
 
 from node.base.errors import CommandError

@@ -4,8 +4,6 @@ and switches that make a server behave in unusual ways.
 Source: what redis-server 7.0 answers to each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.base.errors import CommandError

@@ -8,8 +8,6 @@
 These are not container subcommands (`node.registry.spec`): COMMAND and ACL see DEBUG as a single command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

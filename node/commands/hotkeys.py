@@ -1,7 +1,5 @@
 """HOTKEYS: see node.observe.hot_keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from gossip.slots import SLOT_COUNT, SlotSet

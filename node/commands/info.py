@@ -1,7 +1,5 @@
 """INFO: node.observe and the services provide its sections."""
 
-from __future__ import annotations
-
 from node.client.blocks import Block
 from node.client.client import Client
 from node.config.config import Config

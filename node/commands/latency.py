@@ -1,7 +1,5 @@
 """LATENCY: spikes (node.observe.latency) and how long commands take (node.observe.commandstats)."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client

@@ -1,7 +1,5 @@
 """The picture for LOLWUT: a shoal of fish, the nearer ones drawn larger."""
 
-from __future__ import annotations
-
 import random
 
 WIDTH, HEIGHT = 66, 14

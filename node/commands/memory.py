@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/?group=server
 """
 
-from __future__ import annotations
-
 from node.client.client import Client
 from node.engine.core import templates
 from node.memory.defrag import Defrag

@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/migrate/; the texts of errors are those of Redis 7.2.
 """
 
-from __future__ import annotations
-
 from node.acl.service import Acl
 from node.acl.uses import Access
 from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError

@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/?name=module
 """
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.base.quoting import quote
 from node.client.client import Client

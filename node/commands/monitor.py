@@ -1,7 +1,5 @@
 """MONITOR: see node.observe.monitor."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.observe.monitor import Monitors

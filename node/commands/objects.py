@@ -1,7 +1,5 @@
 """OBJECT HELP. The subcommands that inspect keys are in node/engine/keys/commands.pyx."""
 
-from __future__ import annotations
-
 from node.client.client import Client
 from node.registry.help import help_reply
 from node.registry.spec import LOADING, STALE, Route, command, container

@@ -1,7 +1,5 @@
 """SAVE, BGSAVE and LASTSAVE."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.persistence.aof.service import SNAPSHOT_KIND as AOF_KIND

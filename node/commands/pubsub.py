@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/?group=pubsub
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from node.base.errors import CommandError

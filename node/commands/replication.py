@@ -1,7 +1,5 @@
 """REPLICAOF, FAILOVER, ROLE, WAIT, and the commands between nodes: PSYNC, SYNC, REPLCONF."""
 
-from __future__ import annotations
-
 import re
 
 from node.base.errors import CommandError

@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/?group=scripting
 """
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.registry.args import SYNTAX

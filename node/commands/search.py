@@ -1,7 +1,5 @@
 """FT.SEARCH. `node.search` does the work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache, partial
 

@@ -1,7 +1,5 @@
 """FT.AGGREGATE, FT.CURSOR, FT.HYBRID and FT.PROFILE. Their code is imported with the first request."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.base.errors import CommandError

@@ -1,7 +1,5 @@
 """The commands that define indexes, aliases, synonyms and dictionaries, and FT.INFO and FT.CONFIG."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

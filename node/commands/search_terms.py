@@ -1,7 +1,5 @@
 """FT.EXPLAIN, FT.EXPLAINCLI, FT.SPELLCHECK and FT.TAGVALS."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.base.steps import Steps

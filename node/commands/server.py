@@ -1,7 +1,5 @@
 """Commands of the group server that concern whole databases, the clock and the end of the process."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.base.remedies import NO_SWAPDB
 from node.base.version import REDIS_VERSION, SHOAL_VERSION

@@ -1,7 +1,5 @@
 """The timeout of a command that may wait, in milliseconds."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.base.integers import INT64_MAX
 from node.client.client import Client

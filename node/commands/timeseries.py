@@ -2,8 +2,6 @@
 a cluster `node.fanout.service` gathers those of all shards.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass, field

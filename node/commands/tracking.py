@@ -5,8 +5,6 @@ CLIENT CACHING is in basics.pyx.
 Source: https://redis.io/commands/client-tracking/ and its neighbours.
 """
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.client.client import Client
 from node.client.modes import Tracked

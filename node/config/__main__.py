@@ -1,7 +1,5 @@
 """`python -m node.config` prints the table of directives as Markdown."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from node.config.directive import Directive

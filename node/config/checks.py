@@ -1,7 +1,5 @@
 """Checks that a value must pass beyond those of its kind. Each raises ConfigError."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re

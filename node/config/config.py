@@ -4,8 +4,6 @@ A read is one dict lookup: `config[MAXCLIENTS]` is an int. Code that needs a val
 own copy and refreshes it in a hook (`on_change`).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar

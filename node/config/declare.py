@@ -1,7 +1,5 @@
 """Builders for the table: one call declares one directive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TypedDict, Unpack
 

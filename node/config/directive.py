@@ -4,8 +4,6 @@ The table (`table.py`) has one `Directive[T]` for each name; `Config` holds the 
 no value itself, so that several nodes can live in one process.
 """
 
-from __future__ import annotations
-
 import abc
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ names it. The syntax is that of redis.io/docs/management/config: a directive and
 `split_line`, # comments.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterable, Sequence

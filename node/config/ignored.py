@@ -7,8 +7,6 @@ keep clients out or to keep keys, only its default is accepted (`only`).
 Ignored directives whose value is still reported (`hz`) are in `node.config.table`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from node.config.checks import only

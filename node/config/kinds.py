@@ -3,8 +3,6 @@
 Error texts are those of Redis 7.2, because clients and test suites check them.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -2,8 +2,6 @@
 values use, and the output buffer limit of replicas.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from node.base.integers import INT64_MAX

@@ -5,8 +5,6 @@ values. We treat them as a comment where they cannot be meant as values. Where t
 unquoted password, the line is refused.
 """
 
-from __future__ import annotations
-
 import re
 
 from node.base.text_files import lookalike

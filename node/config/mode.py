@@ -1,7 +1,5 @@
 """The two modes, durable and cache: which one a node starts in, and the directives that follow from it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple

@@ -6,8 +6,6 @@ The directives that take effect are in `node.config.table`. Those here follow th
 Source: redis-full.conf of Redis 8, and the settings of its modules up to 8.10.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -6,8 +6,6 @@ default. Lines that a directive no longer needs are blanked, and runs of blank l
 See redis.io/commands/config-rewrite.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

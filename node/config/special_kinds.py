@@ -1,7 +1,5 @@
 """Kinds specific to single directives: save points, output buffer limits, key-space events, addresses, …"""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

@@ -9,8 +9,6 @@ says in `later` what is missing. Every other directive must be honoured by some 
 
 # ruff: noqa: F403
 
-from __future__ import annotations
-
 from typing import Any
 
 from node.config import ignored, redis_modules

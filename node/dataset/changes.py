@@ -1,7 +1,5 @@
 """The forms in which Python code sees changes to the keyspace: see node.dispatch.effects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.engine.events import EventClass as EventClass

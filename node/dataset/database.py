@@ -12,8 +12,6 @@ each such key. That time is never after its first field is due, but may be earli
 removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
 from typing import Any

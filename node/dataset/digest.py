@@ -6,8 +6,6 @@ databases does matter.
 Source: debug.c of Redis 7.0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from node.base.errors import NO_MEMORY_FOR_COMMAND, CommandError

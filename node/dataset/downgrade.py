@@ -10,8 +10,6 @@ All replicas of a primary get the same replication stream and pass it on, so one
 all.
 """
 
-from __future__ import annotations
-
 import re
 
 from node.formats.rdb.primitives import RdbDialect

@@ -3,8 +3,6 @@
 Like large values, they are freed in the cron's time slices, slot by slot: see `node.engine.core.lazyfree`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sized
 

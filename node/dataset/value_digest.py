@@ -8,8 +8,6 @@ Source: debug.c of Redis 7.0. (Later versions write scores with as few digits as
 form, so their digests can be compared only between our nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha1
 from itertools import chain

@@ -6,8 +6,6 @@ value of any other type is an object that implements these operations itself (`C
 Source: the pages of TYPE and OBJECT ENCODING.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar, Protocol
 
 EMBSTR_BYTES_MAX = 44

@@ -1,7 +1,5 @@
 """What the checks before a command ask of the node's services, when the answer is not a flag."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Sequence
 from typing import Any, NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Brings an INFO that was gathered before a transaction or a script up to date with its writes."""
 
-from __future__ import annotations
-
 import re
 
 from node.client.client import Client

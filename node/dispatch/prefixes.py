@@ -4,8 +4,6 @@ It is made of lists, which `effects.pyx` reads without the GIL. A node has its w
 the byte that follows the prefix in each child, and then the children. A tree without functions is empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

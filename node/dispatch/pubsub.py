@@ -6,8 +6,6 @@ to a large audience takes no more of a turn than a single message does.
 Source: https://redis.io/docs/interact/pubsub/; the Redis cluster specification, "Pub/Sub".
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.base.timers import Timers

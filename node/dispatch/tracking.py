@@ -26,8 +26,6 @@ too), and broadcasting clients get a null.
 Source: https://redis.io/docs/manual/client-side-caching/, https://redis.io/commands/client-tracking/
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterable

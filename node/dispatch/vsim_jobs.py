@@ -4,8 +4,6 @@ VSIM runs like any other command and signals when its search is a long one (`nod
 In transactions and scripts, where a client cannot block, the search runs inline.
 """
 
-from __future__ import annotations
-
 import os
 from threading import Thread
 from typing import cast

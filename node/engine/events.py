@@ -1,7 +1,5 @@
 """Classes of keyspace events."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 

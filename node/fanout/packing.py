@@ -1,7 +1,5 @@
 """msgpack in steps. A short list is taken for a record, whose items may be long lists of small rows."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from io import BytesIO
 from typing import Any

@@ -1,7 +1,5 @@
 """The parts of a query in a cluster: making this node's, and gathering all. See `node.fanout.service`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from itertools import groupby, islice

@@ -1,7 +1,5 @@
 """What a query of the whole cluster implements: see `node.fanout.service`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A query that waits for other nodes needs no task: their replies resume it from the event loop.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable

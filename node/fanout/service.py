@@ -13,8 +13,6 @@ While a slot moves key by key, its keys go only from the owner to the importing 
 for the slot after the owner has answered, and leaves out the keys that the owner has counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cached_property
 from time import monotonic

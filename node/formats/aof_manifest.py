@@ -11,8 +11,6 @@ the disk always has a complete manifest.
 Source: redis.conf's chapter on append-only mode; the layout is that of Redis 7.0.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, replace
 from enum import Enum

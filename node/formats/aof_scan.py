@@ -10,8 +10,6 @@ Bytes left over at the end of a file belong to a truncated command.
 Source: redis.conf, aof-timestamp-enabled; the RESP specification.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ So a node has restarted with its latest file if the loaded version `covers` the 
 The text is `<id>-<count>`, in an aux field or an annotation. Other servers skip both.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -11,8 +11,6 @@ cluster bus wakes an idle node once a second anyway. So there the task comes a l
 the rounds have fallen in step with the heartbeats (`after_heartbeat`).
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Container

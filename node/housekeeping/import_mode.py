@@ -10,8 +10,6 @@ ends a few seconds after the last subscriber has gone. ctl does that, since it m
 Source: valkey.conf, "import-mode"; https://valkey.io/commands/client-import-source/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.base.state import StateFlag

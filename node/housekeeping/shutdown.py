@@ -12,8 +12,6 @@ for it. redis-server refuses to shut down instead, and the sender of the SIGTERM
 Source: https://redis.io/commands/shutdown/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 

@@ -4,8 +4,6 @@ A hint names a template of hashes. MIGRATE and ctl send hints with _HINT, and ig
 the AOF get them as marks (`node.formats.stream_marks`).
 """
 
-from __future__ import annotations
-
 from node.dispatch.propagation import TO_ALL, TO_FILES, PropagationLog
 from node.formats.stream_marks import TEMPLATE
 from node.persistence.template_hints import TemplateHints

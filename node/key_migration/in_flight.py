@@ -13,8 +13,6 @@ In a shard with a record a flush waits too, since a successor removes only the c
 `_RESERVE DRAIN` waits until no key is in flight.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from node.client.blocks import Block

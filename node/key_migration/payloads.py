@@ -10,8 +10,6 @@ Inherently small values, and the compact encodings, which configured limits keep
 Whatever outlasts a step is exempt from maxmemory.
 """
 
-from __future__ import annotations
-
 from node.base.size_limits import DEFAULT, Limits
 from node.base.steps import Steps
 from node.engine.files.value import ValueWriter, version_of

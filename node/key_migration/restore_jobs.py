@@ -6,8 +6,6 @@ Replicas and the append-only file get a payload that every server can read, neve
 replica that cannot read it would continue without the key.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import trio

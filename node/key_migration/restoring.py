@@ -1,7 +1,5 @@
 """RESTORE in the cases where the engine's handler leaves the payload to Python, or key access is tracked."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.client.client import Client

@@ -16,8 +16,6 @@ When a slot leaves a durable shard, a `MoveGuard` sees to it that no copy of a k
 Source: https://redis.io/commands/migrate/; the texts of errors are those of Redis 7.2.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Runs long work in time slices; between them run the event loop, the bus and the other tasks of trio."""
 
-from __future__ import annotations
-
 import time
 
 import trio

@@ -7,8 +7,6 @@ so that SELECT is sent only when needed.
 Source: https://redis.io/commands/migrate/; figures of Redis 7.2.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 

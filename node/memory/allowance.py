@@ -5,8 +5,6 @@ an index covers the keys that the original had skipped. The node evicts nothing 
 excess and some free memory. That grows while the keys are indexed, and afterwards only shrinks.
 """
 
-from __future__ import annotations
-
 _CLIENTS_BYTES = 2 << 20  # for the connections and first commands of clients that return during the indexing
 
 

@@ -19,8 +19,6 @@ memory grows without any request of the reader, so such clients are also disconn
 Source: https://redis.io/docs/reference/clients/, "Client Eviction".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.base.free_memory import can_allocate

@@ -23,8 +23,6 @@ that the load has taken, comes near maxmemory, the loading node *borrows* compre
 A replica that has loaded them plain borrows once it exceeds the limit, and again if it is promoted above it.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import time

@@ -10,8 +10,6 @@ Some waste cannot be recovered. After a cycle that gained nothing, the next wait
 Source: redis.conf of Redis 8.8 and valkey.conf of Valkey 9.1, "Active defragmentation".
 """
 
-from __future__ import annotations
-
 import time
 
 from node.base.state import StateFlag

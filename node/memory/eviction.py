@@ -18,8 +18,6 @@ the evicted keys in memory. Beyond `SNAPSHOT_EXCESS`, writes wait for that snaps
 Source: https://redis.io/docs/reference/eviction/
 """
 
-from __future__ import annotations
-
 import math
 import random
 import time

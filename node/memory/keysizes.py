@@ -8,8 +8,6 @@ counted in its old or its new state.
 Source: https://redis.io/commands/info/, "keysizes".
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator

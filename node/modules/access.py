@@ -4,8 +4,6 @@ Values are the collections of `node.modules.values`, which stay connected to the
 (`node.modules.writes`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 

@@ -11,8 +11,6 @@ data of other nodes, also in an unsharded database. On ordinary ports, a command
 an unsharded database must be sent to its owner: other nodes reply MOVED.
 """
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.client.blocks import Block
 from node.dataset.changes import EventClass

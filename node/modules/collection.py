@@ -13,8 +13,6 @@ The engine has no empty hashes, lists or sets. While a stored collection is empt
 key comes back with its expiry time when an element is added.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cache

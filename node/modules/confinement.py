@@ -4,8 +4,6 @@ The node has all of the selected database if that is unsharded, or with `cluster
 some slots. So a command gets an error when it reaches for more. `node.modules.native` checks its calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NoReturn, cast

@@ -6,8 +6,6 @@ keeps only the node's own. Nothing is registered here, so a module that raises o
 changes nothing.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable, Iterator, Sequence

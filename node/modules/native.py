@@ -5,8 +5,6 @@ These calls are propagated to replicas and the AOF between MULTI and EXEC, inste
 replicas do not need the module, and results that depend on a clock or on chance are the same everywhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

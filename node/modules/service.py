@@ -12,8 +12,6 @@ has queued one of them is then aborted.
 Source: https://redis.io/commands/?name=module
 """
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

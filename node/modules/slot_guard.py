@@ -4,8 +4,6 @@ Routing and slot migration see only the keys that a request declares, and a migr
 request again without the other slots. So this checks all other keys, on every port.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 

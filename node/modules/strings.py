@@ -4,8 +4,6 @@ A string is `bytes`, `int` if it was set to an integer in canonical form, or `by
 partly modified.
 """
 
-from __future__ import annotations
-
 type String = bytes | int | bytearray
 
 

@@ -7,8 +7,6 @@ choices and sizes collections itself, so `rng` and size hints have no effect.
 
 # ruff: noqa: ARG002, ARG003  arguments that the engine does not need stay in the signatures
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain

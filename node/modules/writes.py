@@ -7,8 +7,6 @@ propagated, so it may not change a key.
 A handler that raises is propagated as the values of the keys that it has changed: elsewhere it might go on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

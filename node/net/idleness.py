@@ -5,8 +5,6 @@ longer in any queue. Trio exposes its next deadline only with statistics that co
 module reads its internals. A node does not start with a trio that keeps them elsewhere.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source: redis.conf's chapters on bind, protected-mode, maxclients, unixsocket and tcp-keepalive.
 """
 
-from __future__ import annotations
-
 import errno
 import grp
 import math

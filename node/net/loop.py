@@ -10,8 +10,6 @@ for it. With worker threads it never parks, because they work only while it wait
 Without epoll, parking has to hand each socket to trio. So the task then parks only if it may not wait itself.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator

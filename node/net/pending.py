@@ -5,8 +5,6 @@ A connection to a TLS port starts as a `Handshake`. One that finds the node at `
 that a silent peer cannot hold resources for long.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Callable

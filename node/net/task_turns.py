@@ -4,8 +4,6 @@ So a service never has to remember to send what it has produced: its changes are
 clients that it has unblocked resume, and its replies leave, before any other task runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The client ports: a plain one and a TLS one, on all addresses of `bind`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.config import table as directives

@@ -12,8 +12,6 @@ the last one.
 Source: https://redis.io/docs/reference/eviction/.
 """
 
-from __future__ import annotations
-
 from node.base.clock import Clock
 from node.config.config import Config
 from node.config.table import LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY_POLICY, TRACK_IDLE_TIME

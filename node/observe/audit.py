@@ -4,8 +4,6 @@ Each change is written to the node's log, and the latest are kept in memory for 
 its own limit, so that a test suite's flushes do not push out a failover. No change contains a value.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict, deque
 from itertools import chain

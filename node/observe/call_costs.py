@@ -3,8 +3,6 @@
 `node.dispatch.observers` applies them to each call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ would stall the server whenever a dashboard polls, so the cron surveys them once
 steps), and requests get the totals of the last complete pass.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass

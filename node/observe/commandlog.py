@@ -8,8 +8,6 @@ applies from the next entry on.
 Source: https://redis.io/commands/slowlog-get/, https://valkey.io/commands/commandlog-get/
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from itertools import islice

@@ -8,8 +8,6 @@ latency-monitor-threshold) is below `RUNS_FROM_NS`, all calls are timed individu
 Source: https://redis.io/commands/info/, https://redis.io/commands/latency-histogram/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 

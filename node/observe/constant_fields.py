@@ -5,8 +5,6 @@ here.
 The reasons are in docs/reference/info.md.
 """
 
-from __future__ import annotations
-
 from node.observe.info import Info
 
 _FIELDS = {

@@ -6,8 +6,6 @@ Nothing is reported while tracking is off. The results are kept until they are r
 Source: https://redis.io/commands/hotkeys-start/, https://redis.io/commands/hotkeys-get/
 """
 
-from __future__ import annotations
-
 import resource
 import secrets
 from typing import NamedTuple

@@ -5,8 +5,6 @@ to localhost. A client gets `TIMEOUT_S` seconds, a request of `REQUEST_BYTES`, a
 connections; anything beyond that is refused.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """How a node identifies itself in HELLO, INFO and log lines."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable

@@ -18,8 +18,6 @@ in the service that owns it:
 Source: https://redis.io/commands/info/
 """
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

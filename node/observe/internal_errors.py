@@ -6,8 +6,6 @@ If the environment names a file in SHOAL_ERROR_REPORTS, each report is also appe
 sets it, so that a bug fails a test even though the node survives.
 """
 
-from __future__ import annotations
-
 import os
 import traceback
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Events: `command` and `fast-command` (those that COMMAND INFO calls fast), `expi
 Source: https://redis.io/docs/management/optimization/latency-monitor/
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ file is reopened for each line, so that it can be rotated by renaming it. Settin
 loglevel, logfile, log-format, log-timestamp-format and syslog-*.
 """
 
-from __future__ import annotations
-
 import os
 import syslog
 import time

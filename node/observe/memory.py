@@ -16,8 +16,6 @@ buffers, and Lua's heap, most of which is garbage. Counting them would make a sm
 write, and one script evict keys. `used_memory_rss` is everything that the kernel counts.
 """
 
-from __future__ import annotations
-
 import ctypes
 import re
 import time

@@ -4,8 +4,6 @@ Source: https://redis.io/commands/memory-stats/, https://redis.io/commands/memor
 Redis's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from node.dataset.database import Database

@@ -6,8 +6,6 @@ lacks has no metric. Everything is collected on request, so metrics cost nothing
 Source: https://github.com/oliver006/redis_exporter (names), https://prometheus.io/docs/practices/naming/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 
 from node.observe.commandlog import CommandLog

@@ -7,8 +7,6 @@ and secrets are never reported. `node.dispatch.observers` writes the lines.
 Source: https://redis.io/commands/monitor/
 """
 
-from __future__ import annotations
-
 from node.client.client import Client
 
 

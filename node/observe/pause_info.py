@@ -1,7 +1,5 @@
 """The pause fields of INFO clients, named as in Valkey."""
 
-from __future__ import annotations
-
 from node.base.clock import Clock
 from node.client.registry import Clients
 from node.observe.info import If, Of, Sources

@@ -4,8 +4,6 @@ It leaves out what other nodes cause: their connections, and the commands that t
 fields are in sections of INFO that appear only when they are named, and replace those of the same name.
 """
 
-from __future__ import annotations
-
 import secrets
 
 from node.client.lines import count_applications

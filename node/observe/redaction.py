@@ -3,8 +3,6 @@
 This module defines which arguments of each command are secret. Code that shows requests must use `redacted`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from node.config.table import BY_NAME

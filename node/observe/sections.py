@@ -1,7 +1,5 @@
 """The sections of INFO that need no service: those on the process, its clients and its keys."""
 
-from __future__ import annotations
-
 import operator
 import os
 import platform

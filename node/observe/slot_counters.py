@@ -5,8 +5,6 @@ Counted by `node.dispatch.observers`, only while cluster-slot-stats-enabled incl
 Source: https://valkey.io/commands/cluster-slot-stats/; `operations` is our own.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable
 

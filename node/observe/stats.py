@@ -1,7 +1,5 @@
 """Counters of INFO's stats, clients and errorstats sections."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable

@@ -8,8 +8,6 @@ but fails if that keeps happening.
 Beside busy clients, a snapshot gets up to a third of the time. After slow requests it catches up.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple, Protocol

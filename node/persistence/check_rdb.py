@@ -6,8 +6,6 @@ skips their keys with rdb-skip-module-values, and refuses the file otherwise. Da
 offset where reading failed, and what had been read until then.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -7,8 +7,6 @@ Nothing can interrupt a thread whose disk is stuck. Its job fails without it, an
 directory until the thread has returned.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -7,8 +7,6 @@ Two processes must not overwrite each other's snapshot, so the saving process lo
 redis-server does not know about this lock and need not; the lock file is removed on release.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -5,8 +5,6 @@ operator deletes it, except that the last prefix is used again when all are take
 a full sync writes new files. A further copy must leave room on the disk for those, or it is not made.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

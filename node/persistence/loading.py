@@ -8,8 +8,6 @@ they call `await pace.breathe()` regularly, which yields to the event loop when 
 Source: https://redis.io/commands/info/, "Persistence".
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

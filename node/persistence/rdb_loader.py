@@ -7,8 +7,6 @@ refused, with its name and the offset, and left unchanged.
 Source: https://redis.io/commands/bgsave/; the RDB format as `node.formats.rdb.file` describes it.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Loads the snapshot from disk: at startup, and on DEBUG RELOAD."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.config import table as directives

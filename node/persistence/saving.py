@@ -16,8 +16,6 @@ Source: redis.conf's chapter on snapshotting; https://redis.io/docs/management/p
 Redis 7.2's.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import time

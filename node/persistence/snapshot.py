@@ -8,8 +8,6 @@ No slot hints are written, because Redis 7.0 does not load a file that has them.
 Source: the RDB format as `node.formats.rdb.file` describes it.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Iterator, Mapping

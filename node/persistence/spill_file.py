@@ -3,8 +3,6 @@
 Threads do all its I/O. A cancelled call leaves its thread behind, so a stuck disk holds up no task.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile

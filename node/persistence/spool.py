@@ -3,8 +3,6 @@
 Its bytes are exempt from maxmemory, also after they have been read.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 
 import trio

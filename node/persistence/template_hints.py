@@ -4,8 +4,6 @@ Each is an aux field, or annotations in an AOF of commands. Other servers ignore
 themselves are complete without them.
 """
 
-from __future__ import annotations
-
 from binascii import hexlify, unhexlify
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ Neither can wait for other nodes. So the request waits beforehand for the sectio
 (`node.scripting.confinement.info_sections`). A script in a transaction waits when it is queued.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Gives each client of a proxy port its session, and keeps all links in step with the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

@@ -5,8 +5,6 @@ has the highest value that anyone has seen of each source, so the totals keep th
 died. Two ledgers merge by taking the higher values, in any order.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 

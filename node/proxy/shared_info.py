@@ -1,7 +1,5 @@
 """Limits how often the same INFO is gathered: BURST times, and then once in INTERVAL_S."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Awaitable, Callable, Sequence

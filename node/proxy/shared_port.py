@@ -10,8 +10,6 @@ two of them run on its machine, so that one still listens if the other dies. Clo
 connections that it is just establishing, so a replica that could stay waits until none has arrived lately.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from enum import Enum, auto

@@ -5,8 +5,6 @@ bus. A node *greets* each peer once on every new bus link: it sends all it has, 
 that it sends only changes. The oldest run ID wins; for counters see `node.proxy.shared_counters`.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Arguments of commands → numbers and options, with Redis's errors."""
 
-from __future__ import annotations
-
 import math
 import re
 

@@ -1,7 +1,5 @@
 """The parts of the server that are modules in Redis. Clients probe for them by these names and versions."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from node.registry.spec import CommandSpec, Flag

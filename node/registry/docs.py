@@ -5,8 +5,6 @@ Functions whose output depends on the protocol version (sets, maps) take the cal
 Source: https://redis.io/commands/command/, https://redis.io/commands/command-docs/
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 

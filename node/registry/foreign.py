@@ -5,8 +5,6 @@ this node does not understand it, because the command, an option or a format com
 node has fewer databases, or a module crashes here. Or the data differs from the data that it first ran on.
 """
 
-from __future__ import annotations
-
 import re
 
 from node.registry.command import Command

@@ -1,7 +1,5 @@
 """The replies of HELP subcommands: lines of simple strings, as redis-cli prints them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from node.resp.encode import array, simple

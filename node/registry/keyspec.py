@@ -7,8 +7,6 @@ supply a function.
 Source: https://redis.io/docs/reference/key-specs/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntFlag

@@ -3,8 +3,6 @@
 `freeze` binds services to handlers and attaches subcommands to their containers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any

@@ -4,8 +4,6 @@ Only clients must use the new names. ACL rules, the handling of EXEC and WATCH, 
 file and its primary all keep using a command's original name.
 """
 
-from __future__ import annotations
-
 from node.registry.registry import CommandTable
 
 

@@ -11,8 +11,6 @@ they are bound when the registry is frozen. A container (`CLIENT`) has subcomman
 Source: https://redis.io/docs/reference/command-arguments/ and COMMAND's page for the flags.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum

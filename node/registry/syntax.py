@@ -11,8 +11,6 @@ different name. Brackets mean optional, `...` means repeatable, and `,...` means
 Source: https://redis.io/docs/latest/develop/reference/command-arguments/
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -8,8 +8,6 @@ newer SET conditions, BITOP operations and stream options, and AGGREGATE COUNT. 
 DELIFEQ, BYPOLYGON, NOSCORES, HSETEX's conditions on the key, and most filters of CLIENT LIST and CLIENT KILL.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from node.registry.syntax import Argument, parse

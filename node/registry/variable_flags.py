@@ -1,7 +1,5 @@
 """What SET, ZADD and BITFIELD do to their key, which depends on the request."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 
 from node.registry.keyspec import KeyFlag

@@ -14,8 +14,6 @@ The stream's commands see expired keys as alive (`Policy.from_primary`): the pri
 and its commands rely on the keys it had.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

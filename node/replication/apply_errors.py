@@ -15,8 +15,6 @@ replica, as in redis-server.
 Source: redis.conf on propagation-error-behavior; the first log line is Redis 7.2's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.config import table as directives

@@ -6,8 +6,6 @@ second of the stream. Seconds without any data do not count, because the primary
 gives the reserve up once it has confirmed its data.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from node.base.size_limits import EXEMPT_BACKLOG_BYTES

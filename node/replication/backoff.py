@@ -9,8 +9,6 @@
   keeps using that command, no snapshot helps for long. Ten minutes without such data reset the back-off.
 """
 
-from __future__ import annotations
-
 import math
 
 UNREACHABLE_S = 1.0

@@ -25,8 +25,6 @@ show, on any node. If it cannot, reads get MISCONF.
 docs/durability.md describes the guarantee, and gossip/durable/README.md why elections preserve it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.records import CommitRule

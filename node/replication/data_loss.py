@@ -36,8 +36,6 @@ data, logs the fact, and retries periodically. In a cluster it stands for electi
 FORCE; the primary becomes its replica and gets the data back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 from typing import NamedTuple

@@ -16,8 +16,6 @@ Writes are paused from start to end. Afterwards they run, or are refused because
 Source: https://redis.io/commands/failover/; texts of errors and log lines are Redis 7.2's.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple, Protocol
 

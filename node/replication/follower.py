@@ -19,8 +19,6 @@ applied and no data is dropped or replaced, even if the bytes have already been 
 Source: https://redis.io/docs/management/replication/; the log lines are Redis 7.2's.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from enum import Enum

@@ -23,8 +23,6 @@ as it is during the transfer with `disabled`.
 Source: redis.conf on repl-diskless-load; https://redis.io/docs/management/replication/.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from enum import Enum

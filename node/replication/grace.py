@@ -12,8 +12,6 @@ It counts only while enough nodes are alive: nobody waits for a dead one.
 Paused writes have not run, so they are refused as usual if the period expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.base.integers import INT64_MAX

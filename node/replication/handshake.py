@@ -13,8 +13,6 @@ Source: Redis's replication protocol (https://redis.io/docs/management/replicati
 pages).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import trio

@@ -3,8 +3,6 @@
 Source: https://redis.io/commands/info/ and https://redis.io/commands/role/
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from operator import attrgetter

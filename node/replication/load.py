@@ -5,8 +5,6 @@ its checksum right, the new databases replace the old ones in one step. The call
 until then: the old data, which costs memory for both, or nothing (`empty_out`).
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Iterator
 

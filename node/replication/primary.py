@@ -11,8 +11,6 @@ repl-diskless-sync-delay delays the snapshot, so that more replicas can join.
 Source: https://redis.io/docs/management/replication/; texts of errors and log lines are Redis 7.2's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from node.base.state import StateFlag

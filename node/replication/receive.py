@@ -4,8 +4,6 @@ Empty lines may come first, while the primary prepares. A sink is opened once th
 and decides whether the file goes into a loader or to disk first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 

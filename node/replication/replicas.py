@@ -8,8 +8,6 @@ redis-server looks for the mark at the end of what it has read, so nothing may f
 Source: https://redis.io/docs/management/replication/; the names of states are those of INFO replication.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum
 

@@ -8,8 +8,6 @@ received bytes instead. So a write to a writable replica stays on that replica.
 Source: https://redis.io/docs/management/replication/
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

@@ -8,8 +8,6 @@ One task does all of the I/O, in threads. Writers that outrun the disk wait for 
 If the disk fails or stalls, the stream stays in memory instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial

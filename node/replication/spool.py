@@ -4,8 +4,6 @@ The file is anonymous and disappears with the process. It is verified before any
 an RDB of a readable version, and its checksum must be right.
 """
 
-from __future__ import annotations
-
 import tempfile
 from contextlib import suppress
 from typing import IO

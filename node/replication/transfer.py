@@ -12,8 +12,6 @@ nothing for repl-timeout is dropped.
 Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisation.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import closing

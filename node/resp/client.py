@@ -6,8 +6,6 @@ timeout, a cancellation between command and reply, or a broken stream closes it,
 not be distinguished from the missed one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from types import TracebackType

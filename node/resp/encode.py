@@ -7,8 +7,6 @@ Functions encode the types that are the same in both protocol versions. The conn
 Source: the RESP specification.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 

@@ -6,8 +6,6 @@ r"""The framing of the snapshot that follows +FULLRESYNC, for replicas and for c
 Source: Redis's replication protocol, "disk-less" and "disk-backed" synchronisation.
 """
 
-from __future__ import annotations
-
 from node.base.integers import parse_integer
 
 MARK_BYTES = 40

@@ -9,8 +9,6 @@ There are three failures: ConnectError (never connected), ConnectionLost (closed
 answer in time). All are LinkErrors and name the peer.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import select

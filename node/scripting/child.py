@@ -4,8 +4,6 @@ A child keeps only its link to the node and the standard descriptors. It runs ne
 collector (which would copy pages), and ends with `os._exit`.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

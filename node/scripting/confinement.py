@@ -4,8 +4,6 @@ It runs at one node and cannot wait for others. So a call is refused if its repl
 A client of a node's own port, such as `ctl shell`, gets the same for its scripts with SCRIPT CONFINE.
 """
 
-from __future__ import annotations
-
 import re
 
 from node.base.remedies import ANY_KEYS

@@ -14,8 +14,6 @@ lines and the script's reply.
 Source: https://redis.io/docs/latest/develop/programmability/lua-debugging/
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

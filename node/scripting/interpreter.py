@@ -13,8 +13,6 @@ If an error escapes the sandbox anyway (memory ran out between two protected cal
 `broken` and its owner creates a new one.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import cache

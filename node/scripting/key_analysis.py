@@ -12,8 +12,6 @@ invalidations may be sent before it ends.
 It also finds out whether a script may use the result of a command, and errs on the side of any use.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

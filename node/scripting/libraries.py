@@ -11,8 +11,6 @@ them.
 Source: https://redis.io/docs/interact/programmability/functions-intro/
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from itertools import count
 

@@ -6,8 +6,6 @@ its keys may be in several slots.
 Source: https://redis.io/docs/interact/programmability/eval-intro/#eval-flags
 """
 
-from __future__ import annotations
-
 from enum import IntFlag
 
 from node.base.errors import CommandError

@@ -4,8 +4,6 @@ When there are too many scripts from EVAL, the least recently used are evicted. 
 until SCRIPT FLUSH.
 """
 
-from __future__ import annotations
-
 from hashlib import sha1
 
 from node.base.errors import CommandError

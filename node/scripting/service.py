@@ -7,8 +7,6 @@ libraries are reloaded at once.
 Each worker thread has a further interpreter, for the scripts that touch only their declared keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.acl.service import Acl

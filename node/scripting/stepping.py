@@ -6,8 +6,6 @@ this repeats until a command resumes the script. Work that needs Lua's stack is 
 Source: the replies of Redis 8.8, whose prefixes (`<value>`, `->`, `<endsession>`) redis-cli relies on.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Generator
 

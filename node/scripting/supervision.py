@@ -13,8 +13,6 @@ Forwarded requests leave too, or the lease of a transaction's part could end bef
 Source: https://redis.io/docs/interact/programmability/, "Maximum execution time"
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

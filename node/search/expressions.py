@@ -3,8 +3,6 @@
 An expression is parsed into postfix order, and evaluated for many rows at a time on a stack of columns.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ What cannot be computed is null: a missing argument, text where a number is need
 document makes a query fail, no value is NaN, and the order of evaluation does not matter.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 import re

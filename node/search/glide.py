@@ -1,7 +1,5 @@
 """What Valkey GLIDE expects. It knows only valkey-search, whose replies are arrays in RESP3 too."""
 
-from __future__ import annotations
-
 from node.client.client import Client
 from node.resp.encode import RESP2, Encoder
 

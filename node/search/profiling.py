@@ -1,7 +1,5 @@
 """FT.PROFILE: runs a query, and reports what each shard has done for it. Times are in milliseconds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from time import perf_counter

@@ -1,7 +1,5 @@
 """The indexes of a node, and their upkeep."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """sentinel.conf: read at start, and rewritten whenever the core has something to persist."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ blocks.
 A trio task costs as much as ten pings, and a sentinel with a hundred primaries sends hundreds a second.
 """
 
-from __future__ import annotations
-
 import errno
 import select
 import socket

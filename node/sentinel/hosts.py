@@ -5,8 +5,6 @@ primary is down. A result is refreshed after `FRESH_S`, and stays in use until t
 server that has moved is soon found at its new address.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import math
 import socket

@@ -8,8 +8,6 @@ This module turns the core's effects into requests, using each primary's user, p
 and parses the replies. It also keeps the subscription alive; the core knows only the command connection.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Callable, Sequence

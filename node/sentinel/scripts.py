@@ -7,8 +7,6 @@ longer than script-max-runtime is killed.
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/, and sentinel.conf's comments.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable

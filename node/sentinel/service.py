@@ -7,8 +7,6 @@ commit us: no vote and no vote request.
 Source: https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ and INFO.
 Times are ages in milliseconds. Scripts and clients read these fields by name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from gossip.sentinel.core import Sentinel

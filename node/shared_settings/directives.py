@@ -1,7 +1,5 @@
 """Which directives a cluster can share, and the text that stands for a value."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What ACL SETUSER, ACL DELUSER, ACL LOAD and CONFIG SET mean for the cluster's entries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 

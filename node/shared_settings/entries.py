@@ -13,8 +13,6 @@ Entries are ordered by these fields:
 An entry is never removed, since a node that is down may still have an earlier one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from hashlib import sha256
 from itertools import chain

@@ -7,8 +7,6 @@ A node that joins imposes nothing. The node with the higher `Standing` *welcomes
 entries, and makes entries for the users in which the two differ. The joiner then replaces its own.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from enum import IntEnum

@@ -5,8 +5,6 @@ such a password, or has ceased to be open. The *keeper*, which is the owner of s
 once every member has the newest. So a node that was down still gets in.
 """
 
-from __future__ import annotations
-
 import secrets
 
 from node.acl.service import Acl

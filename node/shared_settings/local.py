@@ -3,8 +3,6 @@
 The cluster's value holds until that directive or user is edited in the node's own files.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The command line counts as a file. A name that no file mentions has no fingerprint.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from hashlib import sha256
 

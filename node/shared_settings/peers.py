@@ -5,8 +5,6 @@ nodes never wait for each other. Later it greets each peer with its digest on ev
 every change. It repeats an exchange with those whose digest differs, until that succeeds.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Sequence

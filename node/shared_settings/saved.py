@@ -4,8 +4,6 @@ Its first line is a JSON document. A long file gets a further line for each chan
 it concerns, and is rewritten when these have become many.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable

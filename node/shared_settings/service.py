@@ -7,8 +7,6 @@
 3. It applies and saves them, sends them to the others, and replies when those have done the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack
 from functools import partial

@@ -4,8 +4,6 @@ Staged keys are in no snapshot, so those wait until no import is running. In ret
 the ones that are already pending. The wait is bounded, because a source gives up after repl-timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import trio

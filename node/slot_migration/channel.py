@@ -1,7 +1,5 @@
 """Wraps a client's connection as a migration channel, to be used like a link that we opened ourselves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import trio

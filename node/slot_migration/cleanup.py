@@ -8,8 +8,6 @@ After a demotion the work is suspended: the keys are still in the AOF, and in th
 offset. So the node cannot continue that stream. A full sync drops them, and a promotion resumes the work.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 

@@ -46,8 +46,6 @@ the migration fails. We wait two seconds before we ask such a target who owns th
 Source: src/cluster_migrateslots.c of Valkey 9, for the protocol and the texts of failures.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Awaitable, Callable

@@ -11,8 +11,6 @@ Each announcement replaces the previous one. It is repeated every second for rep
 and is sent only if all replicas are Shoal nodes.
 """
 
-from __future__ import annotations
-
 from gossip.slots import SlotSet
 from node.cluster.service import Cluster
 from node.replication.replicas import REPLICA_VERSION

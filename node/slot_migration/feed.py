@@ -9,8 +9,6 @@ A Redis target skips a command that it lacks, such as a module's, and takes the 
 commands are known here, and any other command ends the migration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Detects that data is flushed, while a migration needs to know."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.dataset.changes import Change, EventClass

@@ -6,8 +6,6 @@ out of memory, or is no longer possible as requested. All attempts have the name
 Source: Redis 8.8's replies.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 

@@ -29,8 +29,6 @@ free. An import also fails if its keys cannot be written to the AOF, since the s
 copy on disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Protocol

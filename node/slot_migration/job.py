@@ -4,8 +4,6 @@ The states and their names are Valkey 9's. Where two Shoal nodes do more than Va
 try again), they go back to an earlier state.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

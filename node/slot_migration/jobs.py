@@ -1,7 +1,5 @@
 """The table of a node's migrations: those in progress, the latest finished ones, and overall counters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from gossip.slots import SlotSet

@@ -13,8 +13,6 @@ a successor finds that connection, or the sender finds that it has been replaced
 A successor knows only the keys that it has. So no client may delete a key that is in flight or in doubt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 

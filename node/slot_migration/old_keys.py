@@ -11,8 +11,6 @@ Other keys stay, and their slot is marked as importing from the owner, as for al
 lost, and tools can see it. The owner may also have deleted them since, so an operator decides.
 """
 
-from __future__ import annotations
-
 import time
 
 import trio

@@ -9,8 +9,6 @@ replicas report that they support it (REPLCONF version 8.0 or later, as Valkey's
 none is online, gossip must show that they are all Shoal's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from gossip.admin_options import SlotAction

@@ -1,7 +1,5 @@
 """Checks who owns slots according to the cluster's map, and whether a migration may start."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from gossip.slots import SlotSet

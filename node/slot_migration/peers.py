@@ -1,7 +1,5 @@
 """Connects to other nodes of the cluster on their client ports, and asks what they own and understand."""
 
-from __future__ import annotations
-
 import re
 
 import trio

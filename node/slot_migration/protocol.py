@@ -41,8 +41,6 @@ Source: src/cluster_migrateslots.c of Valkey 9 (generateSyncSlotsEstablishComman
 propagateSyncSlotsFinish, clusterCommandSyncSlots…).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

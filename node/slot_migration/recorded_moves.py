@@ -1,7 +1,5 @@
 """The node's part in moves between shards with records. `gossip.durable.moves` has the protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

@@ -12,8 +12,6 @@ if a Redis target has skipped a command, which that target only counts and logs.
 Source: a migration between two nodes of Redis 8.8, as seen on the wire.
 """
 
-from __future__ import annotations
-
 import trio
 
 from node.base.integers import parse_integer

@@ -15,8 +15,6 @@ if we are late, we first ask the source whether it is still waiting.
 Source: a migration between two nodes of Redis 8.8, as seen on the wire.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from typing import Protocol

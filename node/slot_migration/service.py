@@ -11,8 +11,6 @@
 They share the table of jobs (`jobs`) and the pause that holds requests (`slot_pause`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

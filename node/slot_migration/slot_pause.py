@@ -8,8 +8,6 @@ Writes to a *throttled* slot wait here too (`node.slot_migration.throttle`). Its
 keyless requests and eviction go on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Takes the snapshots that exports start with: their keys as commands, in a form that the target knows."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """All exports of a node: slots that are moving to other nodes. `node.slot_migration.export` handles one."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Awaitable, Callable, Iterable

@@ -10,8 +10,6 @@ internal forms of commands are accepted, and neither the limits nor the permissi
 They count as a use of their keys, which would otherwise be the first to be evicted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.slots import SLOT_COUNT, SlotSet

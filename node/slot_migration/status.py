@@ -1,7 +1,5 @@
 """A migration in Redis 8's terms: the reply of CLUSTER MIGRATION STATUS, for either protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from node.slot_migration.job import MigrationJob, MigrationState

@@ -10,8 +10,6 @@ source. It claims the slots only if the source still waits for that migration's 
 shard owns them. Between shards with records, those decide instead.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial

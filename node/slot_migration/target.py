@@ -1,7 +1,5 @@
 """All imports of a node: slots that come from other nodes. `node.slot_migration.importing` handles one."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Awaitable, Callable

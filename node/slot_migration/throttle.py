@@ -12,8 +12,6 @@ A wait ends after WAIT_MAX_S, whatever the target does. Every waiting client the
 node has read from it, so none starves. The export's timeouts and the buffer limit deal with a hung target.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

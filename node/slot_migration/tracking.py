@@ -7,8 +7,6 @@ staged keys become visible; otherwise they are deleted. If the stream reports su
 the source as the owner, `node.slot_migration.takeover_recovery` decides.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ GETKEYSINSLOT has told the tool that it is empty. So that reply waits, as do the
 slots by hand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 
 import trio

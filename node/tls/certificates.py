@@ -8,8 +8,6 @@ Python's ssl module exposes these only for a peer's certificate, so we parse jus
 Source: RFC 5280, section 4.1; X.690 for lengths.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from datetime import UTC, datetime

@@ -11,8 +11,6 @@ tls-auto-reload-interval the files are reloaded when they have been replaced.
 Source: redis.conf's chapter on TLS/SSL; the log lines are Redis 7.2's.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -13,8 +13,6 @@ The event loop bypasses this class to read and write: see `node.tls.openssl`.
 Errors caused by the peer raise ConnectionAbortedError with OpenSSL's reason as text.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket

@@ -3,8 +3,6 @@
 Standard input is the socket for the requests; `forks.py` describes them.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import pickle

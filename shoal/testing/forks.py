@@ -9,8 +9,6 @@ the descriptors for the fork. The fork reads its arguments, working directory an
 channel. The server writes the fork's process ID to it, and later the exit status.
 """
 
-from __future__ import annotations
-
 import atexit
 import errno
 import os

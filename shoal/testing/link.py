@@ -5,8 +5,6 @@ one request at a time. The supervisor takes the end of its input as the order to
 the socket closes when it has finished.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import socket

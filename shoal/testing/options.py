@@ -1,7 +1,5 @@
 """What a test asks for, in the form that is sent to the supervisor."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 Every method blocks until its work is done, needs no event loop, and raises Error if it fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, Self

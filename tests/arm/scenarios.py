@@ -1,7 +1,5 @@
 """Nodes on ARM beside nodes on x86. `.ci/arm` runs this file, with the ARM Python in SHOAL_NODE_PYTHON."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -6,8 +6,6 @@ One primary gets all writes: SETs of 32 bytes to random keys. The lag is the age
 checkpoint as the node knows it, so it includes the time between two reports.
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 import sys

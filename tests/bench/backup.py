@@ -7,8 +7,6 @@ In one run, three primaries to five, for redis-server nodes and for ours. The ba
 writing the same keys by pipelined SET. After each restore every key is read and compared.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

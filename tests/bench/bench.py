@@ -13,8 +13,6 @@ more).
                                 [--only strings|types|memory|persistence|pauses]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import csv

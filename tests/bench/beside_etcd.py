@@ -8,8 +8,6 @@ of three rounds, taken in turns. A failure's figure is the time from the signal 
 sent after it, as the median and the longest try. Shoal's node timeout is etcd's election timeout, 1 s.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

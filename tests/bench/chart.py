@@ -1,7 +1,5 @@
 """The bar chart of docs/performance.md, which figures.py draws."""
 
-from __future__ import annotations
-
 import html
 
 TITLE = "CPU per request, relative to the faster of Valkey and Redis (lower is better)"

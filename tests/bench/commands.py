@@ -13,8 +13,6 @@ made before, and `@name` for the sum of a script of scripts/. Between `;` stand 
 counted as one.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import random

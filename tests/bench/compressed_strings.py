@@ -7,8 +7,6 @@ base64. They repeat under different keys, so each source must be much larger tha
 Requests come in pipelines of 16, to each server in turn; a figure is the median of five rounds.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

@@ -6,8 +6,6 @@ as those in PHP and on serverless platforms do. Shoal beside the quicker of its 
 Reports the server's user and system CPU time, in microseconds a connection.
 """
 
-from __future__ import annotations
-
 import argparse
 import socket
 

@@ -13,8 +13,6 @@ container. No limit is enforced, and the page cache is not counted.
 container. A peer's figure includes the pages that its child no longer shares.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import shlex

@@ -8,8 +8,6 @@ writes to several shards, beside a SET's.
     python tests/bench/corners.py [--cpu 0] [--rounds 3] [--only REGEX]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import hashlib

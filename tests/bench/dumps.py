@@ -8,8 +8,6 @@ start that depends on the data, measured as DEBUG RELOAD of a fresh process; `wh
 own beginning too. BGSAVE and the primary's part of a synchronisation include a peer's child.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import tempfile

@@ -5,8 +5,6 @@ some dozens of directions, each of less weight than the one before; a little noi
 Near vectors have a cosine of 0.6 to 0.9 then, and others one around 0, as those of all-MiniLM-L6-v2 have.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 try:

@@ -8,8 +8,6 @@ it is corrected on the way. The first half of the accesses warms up; the hit rat
 same requests for both.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

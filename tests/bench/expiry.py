@@ -3,8 +3,6 @@
 python tests/bench/expiry.py [--keys 200000] [--rounds 5] [--pause-ms 1]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import statistics

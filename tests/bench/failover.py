@@ -6,8 +6,6 @@ Beside Shoal's default mode, Valkey syncs every write. It fails if a cell misses
 Valkey's. The nodes' logs stay in build/failures.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import shutil

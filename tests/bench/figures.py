@@ -5,8 +5,6 @@ section's output (NAME.log), and the record of its last successful run (NAME.jso
 those records, between `<!-- figures: NAME -->` and `<!-- end -->`.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import ctypes

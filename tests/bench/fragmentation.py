@@ -9,8 +9,6 @@ churn     a full cache is overwritten for `--seconds`: value sizes drift from ab
 The peak in ten minutes of churn should be at most 1.15 times `maxmemory`. A shorter run drifts faster.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import random

@@ -5,8 +5,6 @@
 The writes are SETs on one shard. One in a hundred goes to the key `hot`. The times include ctl's start.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -6,8 +6,6 @@ A wait is the server's CPU between a PING and its reply, so that other processes
 shares the server's core, and has the higher priority there.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

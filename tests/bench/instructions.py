@@ -11,8 +11,6 @@ out the cron. Valgrind presents every x86-64 processor with AVX2 as the same mod
 same routines on all of them.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import platform

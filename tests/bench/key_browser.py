@@ -6,8 +6,6 @@ All data is on one node, which is the worst case. Times are in milliseconds: ela
 and of ctl, and the longest wait of a client that sends a PING every 5 ms.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import signal

@@ -10,8 +10,6 @@ SIGKILL, since the first ones are the voters. They count as replaced when their 
 every node says cluster_state:ok.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import multiprocessing

@@ -6,8 +6,6 @@ long string also the bits a second. Shortest times are steadiest on a machine th
     python tests/bench/large_values.py [--megabytes 100]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Shoal beside all its peers (peer.py) in one run."""
 
-from __future__ import annotations
-
 import functools
 import random
 import socket

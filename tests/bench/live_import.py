@@ -5,8 +5,6 @@
 The source is a Shoal node and the target has three primaries. Writes are SETs of 32 bytes to random keys.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import sys

@@ -1,7 +1,5 @@
 """What the benchmarks of failures need to drive a cluster that `ctl` runs on this machine."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -7,8 +7,6 @@ heap fragmented by deletions. One client writes without a pause while another se
 the writer's longest wait in milliseconds, as the median of the tries; ECHO is the baseline.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import resource

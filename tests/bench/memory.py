@@ -5,8 +5,6 @@
 Each row has fresh servers, since memory freed by one data set would hide what the next takes.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ The peer has no proxy port, so both of Shoal's ports are compared with its ordin
     python tests/bench/messages.py [--cpu 0] [--rounds 9]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import shlex

@@ -12,8 +12,6 @@ and their children meanwhile (the writes are in it), and the longest wait until 
 machine a node's CPU time during a wait says more than the wait.
 """
 
-from __future__ import annotations
-
 import argparse
 import socket
 import statistics

@@ -9,8 +9,6 @@ The peers here have no modules, so their figures were recorded on another machin
 - `relative` takes Shoal's own unit instead. It is 1 where a command leads the peer by as much as SET and GET.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

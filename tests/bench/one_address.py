@@ -8,8 +8,6 @@ median latency.
     python tests/bench/one_address.py [--cpu 0] [--rounds 5] [--only REGEX]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import csv

@@ -17,8 +17,6 @@ main thread between its request and the reply. To make that exact, both share on
 the lowest priority. Each figure is the worst of all rounds.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

@@ -3,8 +3,6 @@
 python tests/bench/peaks.py [--only REGEX] [--megabytes 200]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -2,8 +2,6 @@
 PATH. A benchmark with one peer takes the first. SHOAL_BENCH_PEER names another one by its path.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

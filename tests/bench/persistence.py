@@ -11,8 +11,6 @@ The machine is shared and noisy: the ratios of one run count, and CPU time is th
 client have a core each when there are two.
 """
 
-from __future__ import annotations
-
 import argparse
 import csv
 import io

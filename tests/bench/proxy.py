@@ -5,8 +5,6 @@ The clients are those of workers.py. All set-ups take turns, and figures are med
     python tests/bench/proxy.py [--loads get-1,set-100] [--rounds 9] [--seconds 0.5]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import socket

@@ -7,8 +7,6 @@ Shoal's CPU is that of whole requests. hnswlib has no requests, so `search` leav
 query with EF_RUNTIME 10, on both sides. Needs `pip install numpy hnswlib`.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import tempfile

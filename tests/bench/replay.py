@@ -5,8 +5,6 @@
 Writes are SETs of 32 bytes to random keys of three primaries. CPU time includes the temporary node's.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -8,8 +8,6 @@ slow: the extra memory for three replicas that read nothing of 100 MB of writes.
 cpu: the primary's CPU time for a SET at pipeline 16, with two replicas that discard the stream.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import tempfile

@@ -9,8 +9,6 @@ CPU seconds are those of the nodes with their children and of ctl together: on a
 things they say more than the clock.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -14,8 +14,6 @@ On the slow disk, a preloaded library makes each sync take 5 ms longer. Figures 
 the sides take turns.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import socket

@@ -6,8 +6,6 @@ on Webster's of 1913 (GPL; Debian's package dict-gcide). No query is sent twice.
 A wait is the CPU time that the server spends between a request and its reply, so other load does not count.
 """
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import random

@@ -4,8 +4,6 @@ No query is sent twice, and the two set-ups take turns. A wait is the CPU that a
 and its reply, so other load does not count.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import re

@@ -1,7 +1,5 @@
 """The scripts behind docs/performance.md, and what the page shows of their tables. figures.py runs them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from statistics import median
 

@@ -11,8 +11,6 @@ order         SENTINEL FAILOVER: how long no write was acknowledged, and how man
 cpu           of a sentinel that watches 100 primaries, with two others beside it, over 20 seconds
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

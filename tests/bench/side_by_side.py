@@ -4,8 +4,6 @@ The speed of a shared machine changes from one tenth of a second to the next. So
 and each server takes a step before any takes the next: what slows one down slows all.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -7,8 +7,6 @@ children, has one core, and the clients have another. Memory is the peak of the 
 that before any save. Reading it delays the server, so it has a round of its own.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import socket

@@ -8,8 +8,6 @@ cluster that nobody uses, with a node timeout of 3 s. It also reports the memory
 beside the peers' (lineup.py).
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -5,8 +5,6 @@
 Unless a state says otherwise, one client sends GET and SET in turns, 16 in a pipeline.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools

@@ -6,8 +6,6 @@ The servers take turns on core 0, and the load runs on another. Each figure is t
 A round is repeated if a hypervisor took a core away meanwhile: its tail would show the host, not the server.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """Markdown tables, in which the scripts print their results and from which figures.py reads them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 Table = list[list[str]]

@@ -1,7 +1,5 @@
 """How long the setups of `shoal.testing` take to start, to reset, and to be replaced after a fault."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from statistics import median

@@ -12,8 +12,6 @@ less what they cost without data.
 an answer. On a machine that has other work to do it says little by itself: see what "nothing else" has.
 """
 
-from __future__ import annotations
-
 import argparse
 import csv
 import io

@@ -6,8 +6,6 @@ Each figure is the least of the tries, in seconds, and the slowest verb comes fi
 include the time over which they measure. The row `imports` is Python with click, trio and rich alone.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import resource

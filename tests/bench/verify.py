@@ -6,8 +6,6 @@ The source is an idle Shoal node, and the target has three primaries. ctl's CPU 
 KEYS short strings, and half as many hashes of ten fields, or keys of five types of which half have a TTL.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -8,8 +8,6 @@ Many workers, each with a producer, keep the server at work: what it does in any
 more or less for a job as others use the machine, counts for little then.
 """
 
-from __future__ import annotations
-
 import argparse
 import socket
 import tempfile

@@ -8,8 +8,6 @@ Rounds are many and short, because a shared machine changes its speed within sec
     python tests/bench/workers.py --others      the exclusive share, a long command, a replica
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import random

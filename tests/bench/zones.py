@@ -6,8 +6,6 @@ Each zone of each layout is killed with SIGKILL in a new cluster, while one clie
 set. Times run from the signal until every shard has served a read, and a write.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

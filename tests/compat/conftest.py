@@ -17,8 +17,6 @@ escapes such as '\\x00'. A mark before a request says how far the replies may di
 What has been sent to both is counted by command; the run's last lines report it, with `-v` for each command.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -2,8 +2,6 @@
 that are none: both servers must give the same reply, be it the same error.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

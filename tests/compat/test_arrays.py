@@ -1,7 +1,5 @@
 """The group array beside Redis 8.8: each edge once, then random histories."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

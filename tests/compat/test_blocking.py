@@ -9,8 +9,6 @@ So none does that here. Nor do the random sequences wait for several keys, where
 (docs/differences.md).
 """
 
-from __future__ import annotations
-
 import random
 import select
 import time

@@ -1,7 +1,5 @@
 """Every data command of the reference has been compared with another server in this run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The group generic beside Redis 8.8: every option, and every error."""
 
-from __future__ import annotations
-
 import pytest
 
 KEYS = """

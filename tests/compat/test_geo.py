@@ -1,7 +1,5 @@
 """The group geo beside Redis 8.8: every option, every error, and random locations and searches."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

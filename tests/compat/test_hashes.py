@@ -1,7 +1,5 @@
 """The group hash beside Redis 8.8: every option and every error. Field expiry is in test_newest.py."""
 
-from __future__ import annotations
-
 import pytest
 
 SET_AND_GET = """

@@ -1,7 +1,5 @@
 """The group hyperloglog beside Redis 8.8: replies, estimates, and the strings byte for byte."""
 
-from __future__ import annotations
-
 import pytest
 
 BASICS = """

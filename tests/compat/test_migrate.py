@@ -1,7 +1,5 @@
 """MIGRATE between a node and redis-server 7.0, every type and encoding, and its errors on both."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from typing import Any

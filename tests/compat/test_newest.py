@@ -3,8 +3,6 @@
 A request stands in a line, or before a `|`.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -2,8 +2,6 @@
 errors, ASK, ASKING, TRYAGAIN. Replicas are compared with Valkey's, since Redis's know no open slots.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 import shlex

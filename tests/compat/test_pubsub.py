@@ -5,8 +5,6 @@ confirmations, messages, replies. In RESP3 nobody publishes to itself: since 7.2
 reply.
 """
 
-from __future__ import annotations
-
 import random
 import shlex
 

@@ -1,7 +1,5 @@
 """The libraries of scripts beside those of Redis 8.8, with random values, and with texts that are damaged."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Scripts beside Redis 8.8: values, errors, libraries. Errors of the parser are Lua's own on both."""
 
-from __future__ import annotations
-
 import pytest
 
 SCRIPTS = {

@@ -1,7 +1,5 @@
 """The groups connection and server beside Redis 8.8: every error, and what else can be compared."""
 
-from __future__ import annotations
-
 import pytest
 
 CONNECTION = """

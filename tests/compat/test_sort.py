@@ -1,7 +1,5 @@
 """SORT and SORT_RO beside Redis 8.8: every option, every error, and random sequences."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -5,8 +5,6 @@ Without ASYNC, Redis notifies the client that empties a database of that before 
 behind it. What a transaction pushes to its own client comes behind the transaction's reply.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import time

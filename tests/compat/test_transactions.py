@@ -2,8 +2,6 @@
 watches keys that the other changes.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

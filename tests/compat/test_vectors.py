@@ -1,7 +1,5 @@
 """The group vector_set beside Redis 8.8: every option and every error."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds snapshots from a line for each node, and runs `ctl` in this process on real nodes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The program itself: help that is quick, statuses, errors of one line."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """What earlier versions of ctl wrote is understood: each folder of tests/fixtures/formats is a promise."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

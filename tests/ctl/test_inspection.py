@@ -1,7 +1,5 @@
 """ctl.inspection: what replies mean."""
 
-from __future__ import annotations
-
 from ctl.inspection import (
     parse_config,
     parse_functions,

@@ -1,7 +1,5 @@
 """ctl.node_names, with arguments as ctl.core.commands.addresses resolves them."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

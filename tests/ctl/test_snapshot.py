@@ -1,7 +1,5 @@
 """ctl.snapshot: parsing what nodes say, and one list of members from many views."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

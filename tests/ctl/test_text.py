@@ -1,7 +1,5 @@
 """Text of others on a terminal, in a shell and in JSON."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

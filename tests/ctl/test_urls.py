@@ -1,7 +1,5 @@
 """ctl.urls"""
 
-from __future__ import annotations
-
 import pytest
 
 from ctl.snapshot import Address

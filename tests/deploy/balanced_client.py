@@ -4,8 +4,6 @@ Prints "connected" once a dozen connections have written, and waits for a line o
 lost. Prints "recovered" once each has found its earlier write and written again, if need be on another node.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

@@ -6,8 +6,6 @@ with a plain client. Prints the addresses it was told. SOURCE_ADDRESS is where i
 the place does not decide that.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

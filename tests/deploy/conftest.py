@@ -1,7 +1,5 @@
 """The compose file as the engine would read it: variables put in, anchors resolved."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ Connections to the target come from SOURCE_ADDRESS, as those of an engine come f
 Says "ready" when it listens, and ends with its standard input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

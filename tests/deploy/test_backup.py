@@ -1,7 +1,5 @@
 """The backup jobs and archivers for systemd, Compose and Kubernetes, run on a cluster of one node."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """deploy/chart with Helm, and upgrades against a real kube-apiserver. No controller or kubelet runs."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import ssl

@@ -1,7 +1,5 @@
 """docker-compose.yml without an engine: what it says, and that our own programs understand it."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The Compose files in each documented combination, as the real Compose reads them. This needs no engine."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

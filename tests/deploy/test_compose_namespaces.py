@@ -8,8 +8,6 @@ machine's own network is touched in either case.
 Not shown here, since it needs an engine: the image, volumes, restarts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

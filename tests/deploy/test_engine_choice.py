@@ -1,7 +1,5 @@
 """Where make deploy-test runs. `docker` is a script, and `id` reports a user who cannot build a guest."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

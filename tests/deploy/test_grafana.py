@@ -1,7 +1,5 @@
 """The overlay with metrics fits the compose file it is put on, and Prometheus asks where the nodes answer."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

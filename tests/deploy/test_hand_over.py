@@ -1,7 +1,5 @@
 """`node-hook hand-over`: a pod that is told to stop waits until the cluster can do without it."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """deploy/Dockerfile and .dockerignore without an engine: instructions, and that what they copy is there."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -4,8 +4,6 @@ Each pod becomes a network namespace with an address that changes when the pod i
 run as a kubelet runs them.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

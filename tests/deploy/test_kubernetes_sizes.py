@@ -1,7 +1,5 @@
 """The manifests' sizes, scaled down, on a node full of hashes: their files are larger than their memory."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

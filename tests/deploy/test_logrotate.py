@@ -1,7 +1,5 @@
 """deploy/logrotate: logrotate renames the file of a node, and the next line begins a new one."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

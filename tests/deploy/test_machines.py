@@ -1,7 +1,5 @@
 """`ctl cluster deploy` and the verbs that follow it, on machines with real sshd and keepalived."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The image's small programs: start-node, node-health."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

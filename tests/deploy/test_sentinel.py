@@ -1,7 +1,5 @@
 """deploy/sentinel/compose.yml and the units for sentinels: what they start outlives a failover."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

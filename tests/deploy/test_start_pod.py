@@ -1,7 +1,5 @@
 """deploy/bin/start-pod: of a manifest's directive and a saved one, the later change wins."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The systemd units of a node and of the autopilot: what they start, and how they are confined."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """No supervisor kills a node while it saves a large data set, or gives up on one that loads it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

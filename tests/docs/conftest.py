@@ -1,7 +1,5 @@
 """What pages say to type."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

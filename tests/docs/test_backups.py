@@ -1,7 +1,5 @@
 """docs/backups.md: its lines are run on a cluster that clients write to, and what they made is restored."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

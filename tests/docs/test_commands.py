@@ -1,7 +1,5 @@
 """Every command of ctl that a page names is there, with the options that the page gives it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The client settings of docs/durability.md, as they stand there."""
 
-from __future__ import annotations
-
 import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

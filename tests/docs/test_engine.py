@@ -1,7 +1,5 @@
 """node/engine/README.md shows a file that adds a command. It is compiled as it stands, and used."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

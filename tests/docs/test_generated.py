@@ -1,7 +1,5 @@
 """The pages in docs/reference are current and complete."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The local session in docs/sentinel.md is run as it is typed, on ports of the test's own."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

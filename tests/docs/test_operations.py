@@ -2,8 +2,6 @@
 and one on this machine while an application works.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

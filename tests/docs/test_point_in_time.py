@@ -1,7 +1,5 @@
 """docs/point-in-time.md is run as typed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """README.md is run as it is typed: a stranger copies its lines, and each must work."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

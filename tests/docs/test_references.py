@@ -1,7 +1,5 @@
 """The files and modules that pages and docstrings name exist. `make docs` checks the links."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """docs/rotation.md: what it says to type is typed while an application works, and that sees no error."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Every recipe of docs/runbook.md is run as typed, in the situation that it is for."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import threading

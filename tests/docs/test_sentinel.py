@@ -1,7 +1,5 @@
 """docs/sentinel.md: the data of a server that sentinels watch move into a cluster as the page says."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The example of docs/testing.md, as it stands there."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The tutorials are typed into a terminal, which must print what they show. choosing.md is run too."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

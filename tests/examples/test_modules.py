@@ -1,7 +1,5 @@
 """examples/modules/cas.py keeps its word: on a node, on its replica without the module, after a restart."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path

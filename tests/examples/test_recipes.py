@@ -1,7 +1,5 @@
 """Each recipe of examples/recipes does what its first lines say, through redis-py on a cluster of ours."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import threading

@@ -1,7 +1,5 @@
 """The operator's orders: CLUSTER ADDSLOTS, DELSLOTS, FLUSHSLOTS, SETSLOT, REPLICATE, REPLICAS, PUBLISH."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.admin import CONCLUDE_LATEST_MS, SlotAction

@@ -1,7 +1,5 @@
 """Epochs: the specification's "Cluster current epoch", "Configuration epoch" and its conflict resolution."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.effects import Persist

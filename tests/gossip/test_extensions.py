@@ -1,7 +1,5 @@
 """What extensions carry, and to whom they are sent (frames of Redis 7.0 know only the host name)."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.messages import Dialect, Extensions, ForgottenNode, MessageFlag, MessageType, NodeFlag, Ping

@@ -1,7 +1,5 @@
 """CLUSTER FORGET, RESET and the black list."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.effects import BecomePrimary, FlushAll, Persist

@@ -1,7 +1,5 @@
 """Whether a node may serve: the specification's "Availability", and rejoining."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """What only shows with many nodes: joining, the cost of a quiet cluster, and many failures at once."""
 
-from __future__ import annotations
-
 import pickle
 from collections import Counter
 from dataclasses import replace

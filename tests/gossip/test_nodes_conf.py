@@ -1,7 +1,5 @@
 """nodes.conf: files of real servers are read and written back; what no server leaves behind is refused."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from random import Random

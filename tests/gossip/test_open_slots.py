@@ -2,8 +2,6 @@
 makes of it. Valkey 8's rules; `gossip.ownership.claims`, `gossip.admin`.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A process that was stopped does not acknowledge writes before a majority has answered it."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.effects import RoutesChanged

@@ -1,7 +1,5 @@
 """Records on the bus and in nodes.conf."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Who owns which slot: "Hash slots configuration propagation", "UPDATE messages" and what follows for us."""
 
-from __future__ import annotations
-
 from gossip.admin import SlotAction
 from gossip.effects import FollowPrimary, Persist, RoutesChanged, SlotsLost
 from gossip.messages import Header, MessageType, Ping, Update

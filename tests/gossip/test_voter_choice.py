@@ -1,7 +1,5 @@
 """The voters of a durable cluster that redis-cli forms and changes."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.errors import ClusterError

@@ -1,7 +1,5 @@
 """Named voters in virtual time: failover times, lost zones, faults during changes, and broken cores."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from statistics import median
 

@@ -1,7 +1,5 @@
 """Named voters: failover at any size, changes of the set, and whom such a cluster refuses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Verifies `voters.pml` with SPIN: each property holds in every state, and fails without a rule it needs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

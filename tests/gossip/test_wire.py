@@ -1,7 +1,5 @@
 """The codec of the cluster bus, held to frames captured from real Redis and Valkey clusters."""
 
-from __future__ import annotations
-
 import json
 import struct
 import tracemalloc

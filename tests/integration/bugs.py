@@ -1,7 +1,5 @@
 """A module that injects bugs into the node that loads it."""
 
-from __future__ import annotations
-
 import pkgutil
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """Single nodes that are started with command line arguments. Clusters come from `shoal.testing`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

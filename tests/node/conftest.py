@@ -2,8 +2,6 @@
 bytes and as values.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import random

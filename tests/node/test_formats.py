@@ -1,7 +1,5 @@
 """Files of earlier versions open whole: each folder of tests/fixtures/formats is a promise."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What type checkers are told of compiled modules is there."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Servers for a test, and a count of the random commands sent, which is printed at the end of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Random commands run on an archived cluster, and its slots move. A restore then has the cluster's data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """After random commands, every copy of a node's data equals the original: see random_commands/copies.py."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """The generator of random commands and the shrinker themselves."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 

@@ -5,8 +5,6 @@ The seed fixes the commands, however slow the machine is. SHOAL_RANDOM_COMMANDS=
 of the six sources.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterator

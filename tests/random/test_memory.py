@@ -7,8 +7,6 @@ bytes. A copy may be larger under other settings (docs/memory.md), or if its ori
 elements.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable, Iterator

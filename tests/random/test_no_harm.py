@@ -4,8 +4,6 @@ Exit status 0 means equal data, and no run leaves less to recover than there was
 a verb must succeed.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

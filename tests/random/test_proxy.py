@@ -1,7 +1,5 @@
 """Random commands through a proxy port have the replies of the node that owns their keys, and end no node."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import closing

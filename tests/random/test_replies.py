@@ -1,7 +1,5 @@
 """Random commands have the same replies, events and data as in Redis 8.8, and no command ends a node."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -3,8 +3,6 @@
 The slow tests share SHOAL_RANDOM_COMMANDS among them.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from contextlib import closing

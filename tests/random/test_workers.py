@@ -4,8 +4,6 @@
 shrunk, and its seed may need several runs.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """setup.py builds the compiled modules on whichever Python there is, and says why when it cannot."""
 
-from __future__ import annotations
-
 import io
 import os
 import platform

@@ -1,7 +1,5 @@
 """The installed commands: two names for the control plane, and foreign packages told from ours."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

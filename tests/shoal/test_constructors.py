@@ -1,7 +1,5 @@
 """Long lists of positional arguments are easy to mix up, so constructors take most of theirs by keyword."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

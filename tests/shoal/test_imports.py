@@ -3,8 +3,6 @@
 An installation may replace the files of a running process, so it cannot import ours later.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

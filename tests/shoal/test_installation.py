@@ -1,7 +1,5 @@
 """The wheel of `make wheel` installs without a compiler and serves. The sdist builds the same files."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -1,7 +1,5 @@
 """.ci/layers holds compiled modules to the contracts of pyproject.toml."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fixtures, in a pytest run of their own: ours has another `shoal_node`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Python code that was written for the last release finds the same names, and its calls still fit."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """.ci/removals fails once code has outlived the upgrade that needed it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 The real Makefile and scripts install a sample project, from a folder of sample packages.
 """
 
-from __future__ import annotations
-
 import os
 import runpy
 import shutil

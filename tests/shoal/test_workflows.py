@@ -1,7 +1,5 @@
 """What can be checked of the GitHub workflows without GitHub."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

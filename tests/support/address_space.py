@@ -1,7 +1,5 @@
 """Makes a node short of memory."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Clients as an application has them, for tests of what they must not feel."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

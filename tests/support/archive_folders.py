@@ -1,7 +1,5 @@
 """Archives of one made-up stream, written without a cluster. Its offset is also its time in seconds."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from collections.abc import Callable

@@ -6,8 +6,6 @@ with Archiver(tmp_path / "backups", "--addr", cluster.nodes[0].address) as archi
     ...  # write more, then restore with `--at as_argument(moment)`
 """
 
-from __future__ import annotations
-
 import signal
 import time
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A model cluster for the autopilot's planner: its projection, with faults and a check of every step."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

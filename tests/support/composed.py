@@ -3,8 +3,6 @@
 All are composed from descriptions of the formats. None was written by a server.
 """
 
-from __future__ import annotations
-
 import listpacks
 from node.formats.rdb.file import RdbWriter
 from node.formats.rdb.primitives import Writer

@@ -1,7 +1,5 @@
 """Clients for the servers of `shoal.testing`, and small helpers that many tests need."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A context for testing one service without a node. A test that has a node uses `node.context`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Steps that move the slot of the key "b" between two shards with records."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from gossip.slots import key_slot

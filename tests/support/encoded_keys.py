@@ -1,7 +1,5 @@
 """Keys as the commands that a snapshot makes of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from node.dataset.changes import Changes

@@ -7,8 +7,6 @@ Works with any server that a `redis.Redis` (without decode_responses) speaks to.
 for: fields that expire, and what only Redis 8.8 has.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

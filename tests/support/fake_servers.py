@@ -1,7 +1,5 @@
 """Helpers for tests that play the server which a node connects to."""
 
-from __future__ import annotations
-
 from node.resp.stream import BufferedStream
 
 

@@ -1,7 +1,5 @@
 """A TCP forwarder between two ports of this machine."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

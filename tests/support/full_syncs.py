@@ -1,7 +1,5 @@
 """Runs the full syncs of a node in this process."""
 
-from __future__ import annotations
-
 import time
 from unittest.mock import patch
 

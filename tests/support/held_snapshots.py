@@ -1,7 +1,5 @@
 """Snapshots that stay open until the test ends them."""
 
-from __future__ import annotations
-
 from node.persistence.background import Snapshot
 from node.persistence.snapshot import Snapshots
 

@@ -1,7 +1,5 @@
 """What INFO reports for fields that a service hands to it."""
 
-from __future__ import annotations
-
 from node.observe.info import Info, Provider, Sources
 
 

@@ -6,8 +6,6 @@ under ctl. A test that gives a node an environment of its own passes `reporting(
 are marked `internal_errors`.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Generator

@@ -1,7 +1,5 @@
 """Values for the tests of compression."""
 
-from __future__ import annotations
-
 import json
 import random
 from functools import cache

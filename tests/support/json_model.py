@@ -1,7 +1,5 @@
 """Random JSON documents and paths, with what each path matches by RFC 9535 and Redis's exceptions to it."""
 
-from __future__ import annotations
-
 import json
 import operator
 import random

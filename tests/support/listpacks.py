@@ -1,7 +1,5 @@
 """Listpacks for tests, as Redis writes them: node/engine/files/listpacks.pxd describes the format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from node.base.integers import parse_integer

@@ -1,7 +1,5 @@
 """Imports in processes of their own, which a test can kill, and the data of both sides."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """Streams for tests of files: made by commands, as all streams are."""
 
-from __future__ import annotations
-
 from node.app.node import Node
 from node.base.size_limits import Limits
 from node.config.config import Config

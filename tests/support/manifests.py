@@ -1,7 +1,5 @@
 """The Kubernetes manifests, as shipped or as Helm renders them, and what a kubelet makes of a container."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -3,8 +3,6 @@
 tests/node/conftest.py has the fixtures.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Small C libraries that a test preloads into a process, to stand in for another or a failing kernel."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

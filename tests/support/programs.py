@@ -11,8 +11,6 @@ installed beside each other under build/peers, so that tests compare with known 
 With SHOAL_REQUIRE_PROGRAMS set, as in CI, a test that lacks a program fails instead.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from collections.abc import Iterable, Iterator

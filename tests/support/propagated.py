@@ -1,7 +1,5 @@
 """What a node in this process propagates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.app.node import Node

@@ -8,8 +8,6 @@ annotation leads to: `"read": "(key) node.modules.values.Hash"`. Two graphs are 
 so a class may move or change its name.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import sys

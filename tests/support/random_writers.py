@@ -1,7 +1,5 @@
 """Random commands on a server or on two shards, for tests that copy their data."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import ExitStack
 from functools import partial

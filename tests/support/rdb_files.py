@@ -1,7 +1,5 @@
 """RDB files for tests, with whatever keys in whatever order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

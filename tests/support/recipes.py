@@ -1,7 +1,5 @@
 """The recipes of examples/, as modules."""
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from pathlib import Path

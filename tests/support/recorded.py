@@ -1,7 +1,5 @@
 """The commands of the newest servers, as COMMAND and COMMAND DOCS of the running ones report them."""
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from pathlib import Path

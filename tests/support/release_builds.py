@@ -4,8 +4,6 @@ They are kept by commit in build/releases, or in the folder that SHOAL_RELEASES 
 built from git's history, unoptimised. It takes this clone's compiled modules where their sources are equal.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

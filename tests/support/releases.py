@@ -5,8 +5,6 @@
 describes the Shoal that Python imports, and its node on that port.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

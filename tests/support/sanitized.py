@@ -13,8 +13,6 @@ Arguments are for pytest, and replace the tests of each run. SANITIZERS=thread (
 SELECTION has options of suite/selection.py. A share applies to all extended tests, since they cost more here.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Indexes with every kind of definition, and documents with vectors. `call` takes a request's arguments."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 A query is its text and a function that gives its matches among all documents, with their BM25STD scores.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import operator

@@ -1,7 +1,5 @@
 """Splits a test's seeds between `make test` and the slow shares."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Hashes whose templates a node cannot infer from their copies."""
 
-from __future__ import annotations
-
 import re
 
 from shoal.testing import Server

@@ -1,7 +1,5 @@
 """The migration of one slot between servers of a `shoal.testing.Cluster`, in either protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """For the clusters of the `create` fixture in tests/ctl, which have the key `a`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

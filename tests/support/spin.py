@@ -1,7 +1,5 @@
 """Runs the model checker SPIN."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that need a program which is not there are skipped, with a word on how to get it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

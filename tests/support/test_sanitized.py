@@ -1,7 +1,5 @@
 """The sanitizers end a process only for a fault of the program."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What waits for a condition gives its value, or says what did not come to be."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from typing import Any

@@ -1,7 +1,5 @@
 """The fixture `three`: a small cluster of redis-servers, for tests of what changes a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache

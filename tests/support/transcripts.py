@@ -3,8 +3,6 @@
 `ask` sends its arguments as one request and returns the raw reply, as `Wire.call` and `LocalClient.raw` do.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path

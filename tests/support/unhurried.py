@@ -4,8 +4,6 @@ If SHOAL_SEED is set, as in `make soak`, each run has new examples.
 To be imported by the conftest.py of tests that use Hypothesis, and before them.
 """
 
-from __future__ import annotations
-
 import os
 
 from hypothesis import HealthCheck, settings

@@ -1,7 +1,5 @@
 """Verbs of ctl in processes of their own, for tests that do something meanwhile."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -9,8 +9,6 @@
 pytest finds this directory by `pythonpath` in pyproject.toml.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """For tests of `ctl sentinel` on a busy machine. `watched` is the fixture of tests/ctl."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

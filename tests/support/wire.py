@@ -1,7 +1,5 @@
 """A client that keeps replies as bytes, for tests that compare them."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster here has the default mode, unless its set-up asks for a cache."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -3,8 +3,6 @@
 Neither it nor a backup has half of a transaction across shards.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from bisect import bisect_left, bisect_right

@@ -1,7 +1,5 @@
 """Seeds reach everything that a scenario can have, and a failing scenario is shrunk."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Under a client's load, every everyday verb works at the first try, by default and in a full cache."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The test of stalls excuses no more than README.md says."""
 
-from __future__ import annotations
-
 import pytest
 
 from whole_cluster.stalls.excuses import Cause, Excuses, Fault, Kind, Roles, Round, Symptom

@@ -1,7 +1,5 @@
 """Does the checker know what no single copy would have answered?"""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

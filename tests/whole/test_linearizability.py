@@ -6,8 +6,6 @@ redirects from that node. Other clients then run transactions across all shards 
 SHOAL_FAULTS sets the number of faults of the slow test.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import threading

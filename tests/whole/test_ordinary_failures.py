@@ -1,7 +1,5 @@
 """With default settings, each ordinary failure stays within the bounds of tests/support/failures/cells.py."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An event excuses errors and delays only where it strikes, and only for a time that fits it."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

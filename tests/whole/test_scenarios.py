@@ -1,7 +1,5 @@
 """A cluster that changes and suffers behaves as one server does; see README.md."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """At default timeouts, stalls, pauses and lag cause no wrong reply and no loss; see README.md."""
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`python -m tools.docs` rewrites the pages in docs/reference."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tools.docs import commands, directives, info, verbs

@@ -1,7 +1,5 @@
 """The reference of commands, from their declarations and `node.registry.syntaxes`."""
 
-from __future__ import annotations
-
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterator

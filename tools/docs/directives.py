@@ -1,7 +1,5 @@
 """The reference of directives, from `node.config.table`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The reference of INFO, from info.toml. A test compares that file with the replies of real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tools.docs.markup import code_list, descriptions, heading_link, table

@@ -1,7 +1,5 @@
 """Markdown that GitHub and MkDocs render alike, and the TOML files of descriptions."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterable, Sequence

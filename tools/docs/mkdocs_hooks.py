@@ -3,8 +3,6 @@
 Relative links therefore work in both places, and MkDocs checks all of them. The README is the home page.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

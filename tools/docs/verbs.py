@@ -1,7 +1,5 @@
 """The reference of ctl, from its click commands and findings.toml."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import textwrap

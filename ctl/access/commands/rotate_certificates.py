@@ -1,7 +1,5 @@
 """`ctl cluster rotate-certificates`"""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from functools import partial

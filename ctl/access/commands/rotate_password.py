@@ -1,7 +1,5 @@
 """`ctl cluster rotate-password`"""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """Sets the default user's password, and sets it back. Setting requirepass replaces all of its passwords."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

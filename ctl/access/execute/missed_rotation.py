@@ -1,7 +1,5 @@
 """Finds a local node that was down while an interrupted rotation added the new password."""
 
-from __future__ import annotations
-
 from ctl.changes.execute.journal.journal import is_interrupted
 from ctl.core.execute.connect.call import call_each
 from ctl.core.execute.connect.fleet import Fleet

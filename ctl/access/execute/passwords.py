@@ -5,8 +5,6 @@ failover makes no difference. Nodes log in with the new password only once every
 cluster updates a node that was down by itself; for other servers the rotation waits until it is back.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress

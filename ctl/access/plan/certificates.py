@@ -10,8 +10,6 @@ If the authority stays the same, the certificates change in one step. Existing c
 certificates they started with. Paths are as the nodes see them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ctl.access.plan.passwords import SENTINELS, is_among

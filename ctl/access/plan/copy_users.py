@@ -5,8 +5,6 @@ copied. A node that ctl did not start keeps its own settings, except those of th
 that the cluster shares. Its differences are reported too.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -15,8 +15,6 @@ The same steps apply to a primary that sentinels watch. Sentinels have their own
 password, and they log in to the servers.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

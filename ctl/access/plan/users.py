@@ -7,8 +7,6 @@ does not understand them.
 Names and patterns are any bytes but spaces. Those that are not UTF-8 are held as surrogate escapes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -4,8 +4,6 @@ Nobody is there to choose a timeout or press Ctrl-C. So steps have no timeout, a
 when it stalls or its reasons no longer hold. The next round plans from whatever state that leaves.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Samples the load of every slot, for an autopilot that rebalances."""
 
-from __future__ import annotations
-
 import math
 
 import trio

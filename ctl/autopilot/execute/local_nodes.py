@@ -1,7 +1,5 @@
 """What the autopilot does to a local cluster without the cluster's lock, which may not exist then."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace

@@ -4,8 +4,6 @@ A round without an action takes no lock. Before an action, the autopilot takes t
 again, and checks the pause. So two autopilots never repeat each other's work.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import time

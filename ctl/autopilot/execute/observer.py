@@ -1,7 +1,5 @@
 """Looks at the cluster and its pool, round after round, for the planner."""
 
-from __future__ import annotations
-
 import math
 import socket
 from collections.abc import Iterable

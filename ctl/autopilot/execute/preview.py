@@ -1,7 +1,5 @@
 """What an autopilot would do now. Nothing here changes the cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import trio

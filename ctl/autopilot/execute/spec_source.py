@@ -1,7 +1,5 @@
 """Reads the autopilot's file, and reads it again when it changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What the autopilot's planner is given, and what it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

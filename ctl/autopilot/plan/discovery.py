@@ -1,7 +1,5 @@
 """Finds the autopilot's cluster among the nodes that answer, and orders the pool."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """The decisions that would follow an observation if nothing else happened, for --dry-run."""
 
-from __future__ import annotations
-
 from ctl.autopilot.plan.decision import Act, Decision, Form, Observation, Wait
 from ctl.autopilot.plan.history import History
 from ctl.autopilot.plan.projection import Projection

@@ -1,7 +1,5 @@
 """Decides whether to form a new cluster, and its layout. Two autopilots with one pool choose the same."""
 
-from __future__ import annotations
-
 from ctl.autopilot.plan.decision import Blocked, Decision, Form, Observation, Wait
 from ctl.autopilot.plan.history import History
 from ctl.autopilot.plan.selection import select_nodes

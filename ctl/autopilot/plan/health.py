@@ -1,7 +1,5 @@
 """What a snapshot says about one member: whether it is down, has been emptied, or is in sync."""
 
-from __future__ import annotations
-
 from ctl.snapshot import ClusterSnapshot, Member, NodeView
 
 

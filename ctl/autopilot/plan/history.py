@@ -1,7 +1,5 @@
 """What the autopilot remembers between observations. Without it, every waiting period starts again."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The entries of the autopilot's log."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Literal

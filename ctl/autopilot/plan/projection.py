@@ -1,7 +1,5 @@
 """An observation with steps applied to it, as if each succeeded and all nodes heard of it at once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from hashlib import sha256

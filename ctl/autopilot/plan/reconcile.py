@@ -5,8 +5,6 @@ urgency, and the first action wins. A repair that must wait or is blocked holds 
 changes only while no repair is waiting, and all slots are served and closed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

@@ -12,8 +12,6 @@ needs: members before spares, and each in the order of the pool. Then it takes t
 So a shard gains nodes before it loses any, and a new shard is complete before it gets slots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ctl.autopilot.plan.decision import Blocked, Proposal, Wait

@@ -1,7 +1,5 @@
 """Rules that restore redundancy and membership. Each yields one decision for every problem that it finds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.autopilot.plan.decision import Blocked, Proposal, Wait

@@ -1,7 +1,5 @@
 """Chooses which nodes of a pool hold data: the first ones, unless later ones survive more failures."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from functools import lru_cache

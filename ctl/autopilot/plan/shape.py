@@ -5,8 +5,6 @@ So the shape is carried from one observation to the next, and follows what an op
 the first observation it is inferred; in doubt, a failed member still needs a replacement.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Rules that move slots: they finish open moves, drain and fill shards, and balance the load."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ctl.autopilot.plan.decision import Blocked, Proposal, Wait

@@ -1,7 +1,5 @@
 """Which nodes may be given a role, and the steps that bring a node into the cluster or take it out."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The shape that the autopilot maintains, as its file declares it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

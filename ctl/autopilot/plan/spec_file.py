@@ -1,7 +1,5 @@
 """Parses the autopilot's TOML file. Every error names its line."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Callable, Mapping

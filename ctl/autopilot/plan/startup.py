@@ -1,7 +1,5 @@
 """Decisions while no cluster answers: restarting local nodes, and finishing an interrupted creation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ctl.autopilot.plan.decision import Act, Blocked, Decision, Form, Observation, Wait

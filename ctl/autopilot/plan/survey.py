@@ -5,8 +5,6 @@ grace period, or an emptied node has taken its place. A replica that cannot conn
 lost too, and so is one that keeps dropping out.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

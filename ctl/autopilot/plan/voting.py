@@ -4,8 +4,6 @@ A cluster under Redis's rule keeps it, unless it is durable, or the file declare
 to fail over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.autopilot.plan.decision import Blocked, Proposal, Wait

@@ -1,7 +1,5 @@
 """`ctl cluster archive`"""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from functools import partial

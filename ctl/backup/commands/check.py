@@ -1,7 +1,5 @@
 """`ctl cluster backup --verify` and `--list`: examines existing backups."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Iterator

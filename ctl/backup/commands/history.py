@@ -1,7 +1,5 @@
 """`ctl cluster history`"""
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -1,7 +1,5 @@
 """Options that `backup`, `archive`, `history` and `restore` share."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

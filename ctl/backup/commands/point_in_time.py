@@ -1,7 +1,5 @@
 """`ctl cluster restore --at` and `--before-flush`: their options, and the data that they select."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping

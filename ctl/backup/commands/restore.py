@@ -1,7 +1,5 @@
 """`ctl cluster restore`"""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The options of `restore`, `import` and `verify` that select keys and databases."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """`ctl cluster backup` with --keep-…, --every or --store-with: a series of backups in one folder."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path

@@ -6,8 +6,6 @@ IDs, as reservations are, so nothing waits in a circle. Each ends with its lease
 that hangs or dies delays clients only briefly. Redis and Valkey take no part in such transactions.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

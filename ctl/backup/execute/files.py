@@ -7,8 +7,6 @@ holds a lock (flock) on its temporary directory. The lock ends with the process,
 certainly abandoned.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import glob

@@ -1,7 +1,5 @@
 """The keys of a batch that count."""
 
-from __future__ import annotations
-
 from ctl.backup.plan.backup import OwnedKeyFilter
 from ctl.backup.plan.selection import KeySelection
 from ctl.changes.execute.journal.lock import KEY

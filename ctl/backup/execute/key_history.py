@@ -1,7 +1,5 @@
 """Reads the changes to one key from an archive. It needs no cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace

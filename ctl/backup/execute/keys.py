@@ -1,7 +1,5 @@
 """Finds the keys of commands by asking the servers, so that ctl needs no command table of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

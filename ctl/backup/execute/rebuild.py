@@ -6,8 +6,6 @@
 All this happens on this machine, before anything is written to the cluster.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence

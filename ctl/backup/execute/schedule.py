@@ -7,8 +7,6 @@ again.
 Only a full disk changes the order: the earlier backups are then stored and pruned first, to make room.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress

@@ -5,8 +5,6 @@ backup is renamed before it is deleted, so a killed ctl leaves nothing that look
 removes such leftovers.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

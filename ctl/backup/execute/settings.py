@@ -1,7 +1,5 @@
 """Reads users and shared directives, and restores them: last, so that none of them can hinder a restore."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from itertools import chain

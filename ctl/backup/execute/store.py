@@ -11,8 +11,6 @@ manifest is stored last and removed first, so a stored manifest always has all i
 half-way.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterable, Iterator

@@ -10,8 +10,6 @@ and keys have been read once. Keys in slots that a node does not own (left by a 
 counted; `restore` skips them.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

@@ -7,8 +7,6 @@ between, or its keys would be in two files or in none. So owners and their epoch
 after; a slot that moved away and back has raised an epoch.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import statistics

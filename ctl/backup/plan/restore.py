@@ -5,8 +5,6 @@ matters is the target's existing data: the cluster must be empty, or the operato
 survives. ctl never chooses.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Which keys of a source are imported or verified, and into which databases they go."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

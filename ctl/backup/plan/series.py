@@ -19,8 +19,6 @@ A failed check may be the checker's fault, and a damaged backup still has its ot
 shortens a backup's life: the rules apply to all backups, and again to the good and the exact ones alone.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

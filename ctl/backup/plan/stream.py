@@ -3,8 +3,6 @@
 `ctl.importing.execute.apply` says what happens to them, and to all others.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """An archive of changes, as `backup --list` and `--verify` show it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rich.console import Console

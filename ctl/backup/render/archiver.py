@@ -1,7 +1,5 @@
 """The log of `ctl cluster archive`: one line per event, as text or as JSON."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ctl.backup.plan.archive.events import Archiving, Event, Following, Problem, Resynced, Stopped

@@ -1,7 +1,5 @@
 """The output of `ctl cluster history`. Events are printed as they are found, also as JSON."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Sequence

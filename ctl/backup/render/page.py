@@ -1,7 +1,5 @@
 """A backup as an HTML page: its contents, and the size of each shard."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ctl.backup.plan.backup import Manifest

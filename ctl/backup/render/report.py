@@ -1,7 +1,5 @@
 """What `backup`, `restore` and `import` show: the plan, progress in bytes and MB/s, and the outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """`ctl cluster apply`"""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Shared by verbs that change a cluster: plan → show → confirm → run → outcome, and their options."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections import Counter

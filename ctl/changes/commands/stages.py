@@ -1,7 +1,5 @@
 """Verbs that consist of several changes, because each is planned with the nodes that the last one added."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Interrupted changes: `resume` and `rollback` act on them, `status` and `check` report them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -11,8 +11,6 @@ A half-moved slot is not rolled back directly: its source would have to own the 
 keys back, and would deny those keys to clients meanwhile. So the move is completed first and then reversed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace

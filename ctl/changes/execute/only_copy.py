@@ -1,7 +1,5 @@
 """Checks that a change discards no keys, when it is planned and again when it starts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

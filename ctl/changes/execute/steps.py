@@ -1,7 +1,5 @@
 """Runs the steps of a change that move no slots. Each first checks whether it is already done."""
 
-from __future__ import annotations
-
 from ctl.access.execute.passwords import PasswordRotator
 from ctl.access.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.changes.execute.journal.context import ChangeContext

@@ -5,8 +5,6 @@ client can name its connection, so decoding checks every field, and escapes and 
 Times are Unix seconds on the writer's clock.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace

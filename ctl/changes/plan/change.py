@@ -9,8 +9,6 @@ The order of steps is part of the plan: a node joins before it gets slots, and i
 none.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

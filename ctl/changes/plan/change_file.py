@@ -3,8 +3,6 @@
 Only a complete, unmodified file is accepted, so the plan that runs is the plan that was reviewed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping, Sequence

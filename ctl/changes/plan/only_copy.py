@@ -1,7 +1,5 @@
 """Whether a node's data may be given up. Asked before a node is deleted, reset or given another primary."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ctl.changes.plan.change import Leave, Move, Step

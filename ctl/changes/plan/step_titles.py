@@ -1,7 +1,5 @@
 """Human-readable titles for the steps of a change."""
 
-from __future__ import annotations
-
 from ctl.access.plan.passwords import AddPassword, AwaitLogins, DropPasswords
 from ctl.changes.plan.change import (
     Attach,

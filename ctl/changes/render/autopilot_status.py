@@ -1,7 +1,5 @@
 """The autopilot's state and recent actions, for `status` and the dashboard."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from rich.console import Console

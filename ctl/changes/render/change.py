@@ -1,7 +1,5 @@
 """What verbs show before and after a change; `ctl.core.render.progress` covers the time in between."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from rich.console import Console

@@ -1,7 +1,5 @@
 """A finished change as an HTML page: the slot map before and after, the pace, and the steps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl.changes.plan.change import Change

@@ -4,8 +4,6 @@ A URL is reduced to its address here, so no plan, journal or message can hold it
 click's context, where `login_in_urls` finds it.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A verb returns only on success and raises CtlError otherwise. `Verb` turns the e
 line, a hint and an exit status. A verb is a plain function that passes its asynchronous part to `run`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

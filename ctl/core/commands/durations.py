@@ -1,7 +1,5 @@
 """The type of every option that takes a duration."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass

@@ -1,7 +1,5 @@
 """Guesses which option a user meant. `ctl --help` imports this module, so it must stay quick to load."""
 
-from __future__ import annotations
-
 from difflib import get_close_matches
 
 import click

@@ -5,8 +5,6 @@ click can do only one of the two: it either stops at the first argument, so that
 default cluster, or it takes the `y` out of `-sync` as --yes. So the two kinds are separated here first.
 """
 
-from __future__ import annotations
-
 import re
 from difflib import get_close_matches
 

@@ -1,7 +1,5 @@
 """Report files, which some verbs write in addition to their output."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 

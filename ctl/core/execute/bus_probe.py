@@ -2,8 +2,6 @@
 accept each other's certificates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Runs a `Plan`. The steps of a stage run concurrently, but steps for the same node run in order."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager

@@ -11,8 +11,6 @@ A bus address that does not answer shows only as a handshake or a ping that stay
 without a trace, so `BusWatch` keeps track while a plan runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Compares the nodes' clocks. Expiry times are absolute, so keys expire early on a node that is ahead."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ Nor is every node that knows the members: they may have forgotten it. So a clust
 that contains every answering node which one of them knows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ctl.snapshot import ClusterSnapshot

@@ -1,7 +1,5 @@
 """Durations as users write them, in options, in the autopilot's file and before `ago`."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 

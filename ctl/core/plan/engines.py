@@ -7,8 +7,6 @@ Shoal nodes can tell the two apart, so a cluster can migrate from one to the oth
 Since Valkey 9.1, ACL rules may name databases, and every user there has such a rule.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 

@@ -5,8 +5,6 @@ says what a key was evicted for. A cache that is full before or after evicts for
 only reported. Any other eviction counts as a loss.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

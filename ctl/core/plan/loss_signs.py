@@ -1,7 +1,5 @@
 """What the counters in a server's INFO say about flushes and full syncs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 FLUSHES = frozenset({"flushall", "flushdb", "sflush", "cluster|flushslot"})

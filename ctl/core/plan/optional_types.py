@@ -3,8 +3,6 @@
 A server's commands show whether it supports a type. A hash with expiring fields counts as such a type too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 

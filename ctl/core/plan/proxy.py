@@ -1,7 +1,5 @@
 """The one address of a cluster: the directives that provide it, and where running nodes serve it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

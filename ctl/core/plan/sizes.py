@@ -1,7 +1,5 @@
 """Formats byte counts in binary units, and parses those of directives."""
 
-from __future__ import annotations
-
 import re
 
 KIB = 1024

@@ -6,8 +6,6 @@ cluster must reach (Await), or one that each node must reach once (AwaitEach). P
 be shown, compared in tests, and thrown away.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 All terminal control characters are escaped here, except rich's own colour codes: see `ctl.text`.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING
 

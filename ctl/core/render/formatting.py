@@ -1,7 +1,5 @@
 """Wording shared by tables and JSON."""
 
-from __future__ import annotations
-
 from ctl.snapshot import ClusterSnapshot, Member
 from ctl.text import count
 

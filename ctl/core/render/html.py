@@ -4,8 +4,6 @@ Charts are SVG, stretched to the available width. Their labels are HTML text out
 readable on a phone too. Every string that is passed in is escaped, unless its type is `Html`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """The --json forms. Keys are stable: one may be added, none changes its meaning."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ctl.core.plan.proxy import proxy_urls

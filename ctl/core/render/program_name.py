@@ -1,7 +1,5 @@
 """Words the commands in messages as the user would type them: `ctl` or `shoal`, and for the same cluster."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

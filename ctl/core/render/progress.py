@@ -1,7 +1,5 @@
 """Progress of long steps: a live display on a terminal, only occasional lines elsewhere."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from time import monotonic

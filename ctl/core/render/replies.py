@@ -1,7 +1,5 @@
 """A reply as redis-cli shows it, and as JSON."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol

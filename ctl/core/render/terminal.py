@@ -1,7 +1,5 @@
 """The console for all of rich's output; it escapes terminal control characters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from rich.console import Console, ConsoleOptions, RenderableType

@@ -1,7 +1,5 @@
 """The cluster that the dashboard shows. Its nodes and its password can change while the dashboard runs."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace

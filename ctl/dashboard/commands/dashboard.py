@@ -1,7 +1,5 @@
 """`ctl cluster dashboard`"""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -4,8 +4,6 @@ All take a POST with a JSON object of strings. So reads get the same check of th
 names stay out of request lines.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager

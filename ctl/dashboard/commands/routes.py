@@ -1,7 +1,5 @@
 """The routes of the dashboard's server: the page's files, a stream of cluster samples, changes and keys."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import AsyncGenerator, Callable, Sequence

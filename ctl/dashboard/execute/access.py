@@ -7,8 +7,6 @@ dashboard itself. If other hosts can connect, a password is required too, by HTT
 over TLS.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ So a change is planned, journalled and stopped exactly as by `ctl cluster`. Only
 in `VERBS` are allowed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

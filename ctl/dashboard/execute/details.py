@@ -1,7 +1,5 @@
 """Detailed inspections for the dashboard: configuration, users, keys per slot, sampled keys, slot load."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Mapping, Sequence

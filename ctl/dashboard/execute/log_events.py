@@ -1,7 +1,5 @@
 """Finds failover events in a local cluster's logs: reads their tails first, then only new lines."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ctl.drill.plan.timeline import TimelineEvent, marks_of

@@ -4,8 +4,6 @@ A poll (`PollResult`) costs each node as much as `ctl cluster watch` does. A det
 configuration, users, keys per slot and sampled keys, runs periodically and soon after an event.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence

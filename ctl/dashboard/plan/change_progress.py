@@ -1,7 +1,5 @@
 """The progress of a change, derived from the cluster's state, so it also works for another ctl's change."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ctl.changes.plan.change import Change

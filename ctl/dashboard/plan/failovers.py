@@ -4,8 +4,6 @@ They are built from the marks in the nodes' logs. If the logs cannot be read, ma
 cluster, and times are only as precise as the polling interval.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Where the load of a cluster is: its busiest or fullest slots, and its slow commands."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The commands that edit a key, and their equivalent on the command line."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

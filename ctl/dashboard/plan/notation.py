@@ -4,8 +4,6 @@ Printable UTF-8 stands for itself, a backslash is doubled, and any other byte is
 invisible characters, and the carriage return, which a browser's text field would change.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import NamedTuple

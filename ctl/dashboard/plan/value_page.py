@@ -3,8 +3,6 @@
 Numbers that come from users' data are text, because JavaScript would round those above 2 ** 53.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field

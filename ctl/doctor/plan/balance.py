@@ -3,8 +3,6 @@
 Moving slots helps only if the load is spread over several, since a slot cannot be split.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

@@ -10,8 +10,6 @@ This module checks configuration; `ctl.doctor.plan.load` checks behaviour under 
 Source: the pages of INFO and CONFIG GET, and the administration and security guides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from ctl.core.plan.engines import BUS_PROTECTION, uses_key

@@ -4,8 +4,6 @@ Pure data, built by `ctl.doctor.execute`. A fact that a node does not report is 
 and configuration, and leads to no finding. Source of the fields: the page of INFO.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 

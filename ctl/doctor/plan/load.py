@@ -4,8 +4,6 @@ INFO's counters run since the node started (or CONFIG RESETSTAT). One above zero
 happened, not that it still does, and the texts say so. Keys are sampled, so some may be missed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Literal

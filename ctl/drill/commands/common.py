@@ -1,7 +1,5 @@
 """What the drills share: plan → show → confirm → run → report → exit status, and their options."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """What a drill and `ctl drill report` share: limits, the forms of the report, and the exit status."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`ctl drill report`"""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

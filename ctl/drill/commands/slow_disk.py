@@ -1,7 +1,5 @@
 """`ctl drill slow-disk`"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -9,8 +9,6 @@ Values are `run:number`. Each number is sent only once and failed writes are nev
 succeeded but lost its reply cannot be confused with a retry.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

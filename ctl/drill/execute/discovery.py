@@ -1,7 +1,5 @@
 """Where a drill's clients get their slot map: from cluster nodes, or from sentinels."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 

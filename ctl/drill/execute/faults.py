@@ -6,8 +6,6 @@ cluster needs the operator's commands, or DEBUG FAULT if its nodes allow that. A
 itself. If ctl is killed, a shell that it has left behind resumes a paused node, or runs the heal command.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Collection
 from functools import partial

@@ -13,8 +13,6 @@ Each record is handed to the kernel at once, so it survives a killed ctl. A file
 record is read up to the one before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, fields
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads the logs of a local cluster's nodes during a drill."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ctl.drill.plan.timeline import TimelineEvent, marks_of

@@ -7,8 +7,6 @@ whose files are not removed yet. This fault cannot be healed, so an interrupted 
 and still waits for the repair.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager

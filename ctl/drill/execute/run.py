@@ -9,8 +9,6 @@ signal that ends ctl). The first Ctrl-C ends the fault early and still produces 
 An autopilot would repair the fault, so it is held off, except by the drill that tests it.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Awaitable, Sequence

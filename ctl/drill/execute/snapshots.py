@@ -3,8 +3,6 @@
 A node without save points never replaces such a file, so a later restart would load it as old data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

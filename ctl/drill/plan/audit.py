@@ -4,8 +4,6 @@ The records of a drill that was killed stop anywhere. They still show the outage
 that later writes revealed. Such a drill never passes, because its keys were not read at the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Chooses the autopilot that replaces a drill's destroyed nodes: a running one, or the drill's own."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ctl.autopilot.plan.spec import Spec

@@ -4,8 +4,6 @@ Pure: built from a snapshot before anything happens, then shown and confirmed. A
 needs a healthy cluster; an unhealthy one already has a real emergency.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal

@@ -17,8 +17,6 @@ write, and the gap counts as `undecided`, since losses right before it would go 
     replayed   a value that came back after it had been replaced
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

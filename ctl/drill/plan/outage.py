@@ -5,8 +5,6 @@ writer's pause. `usual_ms`, the longest gap before the fault, shows how much is 
 outage is the longest gap that ends after the fault.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass

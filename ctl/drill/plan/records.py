@@ -4,8 +4,6 @@ A running drill adds records as things happen, and `ctl drill report` adds the s
 file. Times are milliseconds on the drill's clock, whose zero means nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal, assert_never

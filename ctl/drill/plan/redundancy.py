@@ -3,8 +3,6 @@
 The drill tests the autopilot, so it does not rely on the autopilot's opinion: it asks the nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The results of a drill, judged against limits: the data behind the report, the JSON and the exit status."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

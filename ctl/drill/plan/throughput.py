@@ -1,7 +1,5 @@
 """A shard's write rate and latency during a drill, in time steps for a chart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

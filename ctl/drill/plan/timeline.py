@@ -6,8 +6,6 @@ clock, where 0 is the moment of the fault. Node ids are replaced by addresses fo
 Source: the cluster, replication and sentinel log lines of redis-server 7.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

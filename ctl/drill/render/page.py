@@ -1,7 +1,5 @@
 """A drill as an HTML page: the verdict, the phases, each shard's writes and their gap, then all tables."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ctl.core.render import html

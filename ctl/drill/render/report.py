@@ -1,7 +1,5 @@
 """A drill's plan and report: on the terminal, as JSON, and as a page of Markdown or HTML."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A drill's report as sections of sentences and tables, shared by the terminal output and the pages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -10,8 +10,6 @@ module checks Redis's conditions one by one, using the replica's figures.
 Source: the Redis cluster specification, "Failure detection" and "Replica election and promotion".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from ctl.explain.plan.slot import Explanation, Statement

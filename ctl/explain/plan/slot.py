@@ -4,8 +4,6 @@ An explanation follows the path of a client's command: the key, the part of it t
 owner and why it is the owner, where the slot is moving, and the node that has the key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """What `check` and `doctor` share: findings → output → exit status, and the --fail-on option."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 

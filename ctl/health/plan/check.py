@@ -9,8 +9,6 @@ Each function in `findings/` looks for one thing and yields its findings. CHECKS
 first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Literal
 

@@ -14,8 +14,6 @@ key that the journal lacks, and the journal forgets each key that a command dele
 creates between the question and the command passes for imported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile

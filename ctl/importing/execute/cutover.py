@@ -13,8 +13,6 @@ The new value is `REFUSING` plus the previous one. So any ctl on any machine can
 the source, and which value to restore. The source's replicas refuse writes too, since one may take over.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

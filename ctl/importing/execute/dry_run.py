@@ -1,7 +1,5 @@
 """An import's dry run. Beyond what a restore's checks, a temporary node checks ACL rules."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

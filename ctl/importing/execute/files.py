@@ -1,7 +1,5 @@
 """Imports the keys of files that `ctl.sources.execute.files` has read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -9,8 +9,6 @@ replication offset. The stream is applied up to exactly that offset, still skipp
 then the value is stored. So the value has every earlier write, and gets every later one once.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 from abc import abstractmethod

@@ -8,8 +8,6 @@ A guard process waits for the end of its standard input, which comes when ctl di
 ends the mode, so passwords appear in no command line, and the guard imports nothing until it is needed.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess

@@ -16,8 +16,6 @@ has the latest `History` of each source that the cluster has reached. A third ha
 import has created. A cut-over renames the journal, since the source may be reopened and imported again.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 from collections import defaultdict, deque

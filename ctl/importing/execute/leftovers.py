@@ -5,8 +5,6 @@ copy. So a new copy removes them only if the source's counters show no sign of a
 file first. Otherwise the import stops before it overwrites a key, and the operator decides with --leftovers.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Collection, Iterable, Mapping

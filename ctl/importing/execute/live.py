@@ -12,8 +12,6 @@ A cut-over verifies the cluster while the sources still serve (`ctl.importing.ex
 pauses their writes, applies the last ones and makes them refuse writes (`ctl.importing.execute.cutover`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import AsyncExitStack, suppress

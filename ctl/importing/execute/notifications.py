@@ -8,8 +8,6 @@ caught up. Notifications have no backlog: after a gap, a new sync scans again.
 A flush sends no notification. So the source's history is checked after each read, before the result is used.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Sequence

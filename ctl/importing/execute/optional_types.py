@@ -4,8 +4,6 @@ INFO counts hashes with expiring fields. Keys of other types are found by SCAN, 
 node. That is enough, since the import itself lists every key that it skips, with the reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Checks both sides before an import. A dry run makes the same checks, so it refuses what the run would."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

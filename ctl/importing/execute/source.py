@@ -4,8 +4,6 @@ A failover changes only the node. The shards keep their numbers, and their follo
 continue. Moved slots need a new copy, since the streams of two shards have no common order for a key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

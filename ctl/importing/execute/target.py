@@ -8,8 +8,6 @@ Only the source may expire keys, since it may have renewed one that looks expire
 `ctl.importing.execute.import_mode`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import (

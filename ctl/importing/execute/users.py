@@ -3,8 +3,6 @@
 The default user and ctl's own are never changed, because ctl and the cluster's replicas log in with them.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping

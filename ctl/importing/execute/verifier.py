@@ -4,8 +4,6 @@ A cut-over compares everything. So does the end of an import by notifications, s
 The end of an import by replication compares only what the stream does not vouch for.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

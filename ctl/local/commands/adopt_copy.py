@@ -1,7 +1,5 @@
 """`ctl cluster adopt-copy`"""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`ctl node start`"""
 
-from __future__ import annotations
-
 import os
 
 import click

@@ -3,8 +3,6 @@
 No node is contacted. New files are written beside the old ones and replace them once all are written.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -5,8 +5,6 @@ comparison with this third version says which. It is kept as digests in the node
 passwords must not stay there.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -21,8 +21,6 @@ A copy of the directory contains a record that still names the original's proces
 record stores its own directory, and a cluster loaded from a copy has no processes.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import math

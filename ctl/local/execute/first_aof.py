@@ -1,7 +1,5 @@
 """Waits until the AOFs of local nodes have their data, but not for routine rewrites."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial

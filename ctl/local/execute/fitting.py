@@ -10,8 +10,6 @@ builds. So the program is asked, with arguments that make it exit before it open
 Shoal's nodes protect their bus with the cluster's key, so only the operator may give them a `no`.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterable, Sequence

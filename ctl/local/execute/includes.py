@@ -7,8 +7,6 @@ That copy has two gaps, which ctl fills: it leaves out default values, and its s
 included ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path

@@ -6,8 +6,6 @@
   servers, other releases and sentinels.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Reads what this machine, or the container that ctl runs in, has left for new nodes."""
 
-from __future__ import annotations
-
 import math
 import resource
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads the tails of log files and follows them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping
 from pathlib import Path
 

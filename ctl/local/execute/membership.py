@@ -1,7 +1,5 @@
 """Adds a node to a local cluster, or removes one. A new node gets the same directives as the others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

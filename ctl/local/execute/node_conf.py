@@ -4,8 +4,6 @@ ctl uses a file rather than arguments for three reasons: a restart, by ctl or by
 CONFIG REWRITE has a file to write to; and passwords do not show in the process list.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Prepares a local node's files to be read by a different server program from the one that wrote them."""
 
-from __future__ import annotations
-
 import errno
 import glob
 import os

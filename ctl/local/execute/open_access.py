@@ -1,7 +1,5 @@
 """Finds local nodes that need no password although ctl has one: ACL rules override `requirepass`."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable
 

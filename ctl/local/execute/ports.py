@@ -4,8 +4,6 @@ Both lie below 32768, where Linux's ephemeral ports start: any outgoing connecti
 between two starts of a node.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterable, Iterator

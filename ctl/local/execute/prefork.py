@@ -4,8 +4,6 @@ Both processes need about as long for their imports, so running them in parallel
 gets the list of nodes once that is known, and exits by itself if ctl exits without sending one.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

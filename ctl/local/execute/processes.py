@@ -5,8 +5,6 @@ another process. So a process is identified by its id and its `birth`, which inc
 A zombie counts as gone.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -4,8 +4,6 @@ Its nodes share the port, and the system would let another cluster's nodes share
 reach either cluster at random. So the port must be free whenever a cluster's first node starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path

@@ -5,8 +5,6 @@ holds a named lock for each port meanwhile. On Linux, that is an abstract Unix s
 to the network namespace and ends with its process. Elsewhere it is a lock on a file in /tmp.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import hashlib

@@ -1,7 +1,5 @@
 """Finds the stopped nodes of a local cluster that must not start again."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

@@ -9,8 +9,6 @@ that was the last write, nothing was edited. Otherwise the file wins for directi
 and a user that either has removed stays removed: a deleted user or an old password must never come back.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Starts nodes of a local cluster again."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ The files do not say so themselves. So `stop` writes `.stopped` to the node's di
 process and the files, and counts only while they are the same.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress

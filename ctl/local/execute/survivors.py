@@ -1,7 +1,5 @@
 """Keeps the start or stop of local nodes from ending others whose disks are full."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ Shoal's own nodes run in the Python environment of the ctl that starts them, whi
 the one they ran in before.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Each node has two bus links to every other, so descriptors and memory grow with 
 The sizes are lower bounds for idle nodes, so that a cluster that would fit is not refused.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ pid=4711 role=primary timestamp="2026-11-21T10:54:15.250+01:00" level=warning me
 {"pid":4711,"role":"primary","timestamp":"1795254855250","level":"warning","message":"text"}
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -11,8 +11,6 @@ is kept, with its ids replaced.
 Source: the page of CLUSTER NODES; `gossip.nodes_conf`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from hashlib import sha1

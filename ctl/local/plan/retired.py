@@ -1,7 +1,5 @@
 """Tells from nodes.conf files which nodes must not start again, because they might serve old slots."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from ctl.snapshot import majority_of

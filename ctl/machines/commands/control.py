@@ -1,7 +1,5 @@
 """`start`, `stop`, `logs`, `destroy` and `rotate-certificates` for a deployed cluster."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """`ctl cluster deploy`"""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A deployed cluster's certificates: from an authority that only the operator has, or the operator's own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Checks that a machine can run nodes, before anything is changed."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Puts Shoal's program, units and settings on a machine, and takes them off. Every step can be repeated."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import re

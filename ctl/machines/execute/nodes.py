@@ -1,7 +1,5 @@
 """The steps of a change that start, stop and restart the nodes of a deployed cluster."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from functools import partial

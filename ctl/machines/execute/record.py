@@ -1,7 +1,5 @@
 """The operator's record of a deployed cluster: a private folder with its machines, password and authority."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Each release gets an environment of its own under /opt/shoal-releases, and /opt/
 nodes start with. A node imports some modules late, so the files of its release must not change under it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import re

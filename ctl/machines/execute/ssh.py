@@ -1,7 +1,5 @@
 """Runs scripts as root on a machine, through the system's ssh. Secrets travel only on standard input."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from collections.abc import AsyncGenerator

@@ -1,7 +1,5 @@
 """`ctl cluster add-node`"""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`ctl cluster create` without addresses: starts nodes on this machine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ctl.access.execute.missed_rotation import require_rotated

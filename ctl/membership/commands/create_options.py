@@ -1,7 +1,5 @@
 """The options of `create`, and the directives that they give new nodes. `ctl sentinel create` shares them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

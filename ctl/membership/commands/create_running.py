@@ -1,7 +1,5 @@
 """`ctl cluster create ADDRESS…`: joins running, empty nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`ctl cluster remove-shard`"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`ctl cluster replace-machine`"""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Any

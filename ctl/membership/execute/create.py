@@ -1,7 +1,5 @@
 """Creates a cluster, from local processes that ctl starts or from nodes that are already running."""
 
-from __future__ import annotations
-
 import math
 import re
 import socket

@@ -1,7 +1,5 @@
 """The steps that start, stop, add and remove nodes, and that change roles and voters."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

@@ -4,8 +4,6 @@ A replica goes to a primary with the fewest live replicas. `placement` chooses a
 go to the primary with the most slots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ctl.access.plan.copy_users import UsersToCopy

@@ -4,8 +4,6 @@ Restarted nodes find each other within seconds, and the cluster refuses commands
 has more nodes than were named, waiting cannot help, so the plan fails at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl.core.plan.steps import Await, Plan, PlanError, Stage, first_unmet

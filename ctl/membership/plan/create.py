@@ -24,8 +24,6 @@ so late that they suspect each other.
 Source: the Redis cluster specification; CLUSTER SET-CONFIG-EPOCH, ADDSLOTSRANGE, MEET, REPLICATE.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial

@@ -9,8 +9,6 @@ Which nodes form a shard and which of them is the primary are nearly independent
 the first, and failovers improve the second. Both are local searches, which stay fast for 1,000 nodes.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Whole shards: how large a new one is, where it goes, and how one leaves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 

@@ -11,8 +11,6 @@ progress would bring it back, so handshakes have to end first.
 Source: CLUSTER MEET, REPLICATE, FORGET, RESET.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl.core.plan.bus_contact import STEADY_S, BusContact, BusWatch, heard

@@ -4,8 +4,6 @@ Repairs need no journal. Each is derived from the cluster's state, so the next f
 one.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace

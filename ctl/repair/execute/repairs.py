@@ -15,8 +15,6 @@ at any moment. If the values differ, `keep` decides; without a decision the key 
 that a client creates on the owner meanwhile is never overwritten: MIGRATE without REPLACE refuses it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

@@ -12,8 +12,6 @@ A copy of a node's files looks like a node that has moved, except that other nod
 (`gossip.bus.duplicate_ids`). It is never introduced to anybody.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

@@ -22,8 +22,6 @@ Everything else that `check` finds (drift, lag, placement) has no single right a
 But a cluster that is down is always reported, even if there is no repair for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ Like all steps of a change, they refer to nodes by id, are idempotent, and descr
 than commands to send. The executor inspects the cluster again before it does anything.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 

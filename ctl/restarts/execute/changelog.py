@@ -1,7 +1,5 @@
 """Reads the installed changelog, and asks the nodes which of its conditions hold."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 
 from ctl.core.execute.connect.call import call_each

@@ -7,8 +7,6 @@ ctl cannot see the files of a node that the operator's command restarts. What it
 outdated or an edit, so it is undone only in memory. The functions return notes, and raise CtlError.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Stops and restarts nodes: those of a local cluster directly, others with the operator's commands."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -4,8 +4,6 @@ This is routine work during upgrades, not a fault, so clients must not notice it
 touched, the previous one must be replicating again and all nodes must agree.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial

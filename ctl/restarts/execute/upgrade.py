@@ -10,8 +10,6 @@ nodes, ctl can only stop at that point.
 Once started, the work on one node is always finished, unless ctl gets a SIGKILL.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -7,8 +7,6 @@ serves no clients. So anything that it cannot read or do shows up here, not on t
     DIR/trial/        removed at the end, or by the next trial if ctl was killed
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

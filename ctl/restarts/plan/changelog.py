@@ -10,8 +10,6 @@ conditions must hold:
     minor        never: the entry asks for no step, and is unlikely to break a program
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Set
 from typing import NamedTuple

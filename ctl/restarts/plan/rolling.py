@@ -1,7 +1,5 @@
 """Rolling restarts: their order and their preconditions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

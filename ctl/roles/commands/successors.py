@@ -1,7 +1,5 @@
 """Gives verbs the comparison of a replica with its primary."""
 
-from __future__ import annotations
-
 import click
 
 from ctl.roles.execute.successors import CompareReplica

@@ -1,7 +1,5 @@
 """Planned work on shards whose writes need replicas: the durable mode, and min-replicas-to-write."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 

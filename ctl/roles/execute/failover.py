@@ -5,8 +5,6 @@ gap between two acknowledged writes is how long a client would have waited. With
 one round trip plus the probe's pause.
 """
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections.abc import Callable, Iterable

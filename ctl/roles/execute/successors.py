@@ -5,8 +5,6 @@ restart clears that counter. A comparison of all keys would still find the gap, 
 both nodes. So it runs only if INFO suggests a difference, and only once, before anything changes.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

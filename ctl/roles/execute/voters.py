@@ -1,7 +1,5 @@
 """Changes the voters. The nodes carry out a change by themselves; ctl starts it and waits for its end."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Sequence
 

@@ -4,8 +4,6 @@ A write needs at least a majority of the shard's nodes, the primary included. Fi
 before the reply is sent, in case all nodes of a shard lose power. See docs/durability.md.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Collection, Iterator, Mapping, Sequence
 

@@ -7,8 +7,6 @@ cluster that has lost the majority of its voters. A new primary does not inherit
 takeover then replaces the voters too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import reduce

@@ -1,7 +1,5 @@
 """The two modes, durable and cache: what new nodes get, and the disk that the durable one needs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

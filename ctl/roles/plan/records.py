@@ -4,8 +4,6 @@ Nodes create and maintain records by themselves, provided that voters are named.
 and waits until the records list the replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 

@@ -8,8 +8,6 @@ A choice keeps the present voters and their number, unless that leaves the major
 host. So choosing again changes nothing. See docs/voters.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 from ctl.changes.plan.change import SetVoters, Step

@@ -1,7 +1,5 @@
 """`ctl sentinel apply`"""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

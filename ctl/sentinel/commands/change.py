@@ -1,7 +1,5 @@
 """Adapts the options of changes to a primary that sentinels monitor."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.changes.commands.change import ChangeOptions, Decorated, plan_options, timeout_option

@@ -1,7 +1,5 @@
 """What the verbs of `ctl sentinel` share: selecting the primary, and the options for that."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """`ctl sentinel failover`"""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`ctl sentinel remove`"""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`ctl sentinel resume`"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """Waits until servers and sentinels know each other and agree, and reports what is still missing."""
 
-from __future__ import annotations
-
 import trio
 
 from ctl.core.execute.connect.polling import Polling

@@ -1,7 +1,5 @@
 """A primary with its replicas and sentinels, as the target of a change."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Makes sentinels promote a replica, and measures what clients see."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import trio

@@ -1,7 +1,5 @@
 """Queries sentinels and the servers that they monitor. Only this module builds a `SentinelSnapshot`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Creates and starts a local primary with replicas and sentinels; servers start before sentinels."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial

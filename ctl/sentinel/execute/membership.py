@@ -1,7 +1,5 @@
 """Adds or removes a replica or a sentinel."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import trio

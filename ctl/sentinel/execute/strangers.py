@@ -4,8 +4,6 @@ They never forget an address, and keep sending their hello messages there. Our s
 adopt the other primary of the same name, and make all our servers copy it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

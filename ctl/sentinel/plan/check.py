@@ -5,8 +5,6 @@ Severities and findings are those of `ctl.health.plan.check`. Replication and th
 checked by the functions for clusters, whose suggested commands are reworded for standalone servers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

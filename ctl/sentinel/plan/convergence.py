@@ -1,7 +1,5 @@
 """What is still missing until a primary, its replicas and their sentinels have converged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.core.plan.steps import first_unmet

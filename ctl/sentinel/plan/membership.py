@@ -1,7 +1,5 @@
 """Preconditions for adding a server to a watched primary, and for removing a server or sentinel."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """`ctl cluster set-config`"""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from typing import Any

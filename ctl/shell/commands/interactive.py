@@ -1,7 +1,5 @@
 """The prompt. The editor runs in a thread, since prompt_toolkit has an event loop of its own."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import AsyncIterator, Iterator

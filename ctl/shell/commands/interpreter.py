@@ -1,7 +1,5 @@
 """What all modes of the shell share: its own commands, printing, and the exit status."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator

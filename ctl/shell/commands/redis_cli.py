@@ -1,7 +1,5 @@
 """Translates redis-cli's options. As in redis-cli, they stand before the command."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Sequence
 

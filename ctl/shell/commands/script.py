@@ -1,7 +1,5 @@
 """Runs the commands on standard input. Those that have arrived together are pipelined."""
 
-from __future__ import annotations
-
 import select
 import sys
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE

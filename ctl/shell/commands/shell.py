@@ -1,7 +1,5 @@
 """`ctl shell`"""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -3,8 +3,6 @@
 Unlike a `Client`, a connection reads RESP3 and waits for as long as a command blocks.
 """
 
-from __future__ import annotations
-
 import select
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress

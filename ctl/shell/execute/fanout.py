@@ -1,7 +1,5 @@
 """Commands that need several nodes of a cluster. Replies are merged only if every node has succeeded."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

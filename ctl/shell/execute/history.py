@@ -1,7 +1,5 @@
 """The history file: one command a line, readable only by its owner. Several shells may share it."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections import deque

@@ -6,8 +6,6 @@ owner, none was moving key by key, and nothing has changed. Epochs reveal a slot
 An atomic migration matters only at its handover, because the servers hide its copies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial, reduce

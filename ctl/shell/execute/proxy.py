@@ -1,7 +1,5 @@
 """Finds the cluster's proxy port, where the nodes run requests across slots atomically."""
 
-from __future__ import annotations
-
 import math
 
 import trio

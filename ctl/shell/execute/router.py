@@ -4,8 +4,6 @@ A command is sent again only if it is known not to have run, or if it only reads
 from that of `SlotRouter`, whose commands are all safe to repeat.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Sequence
 from functools import partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A session: what looks like one connection to one server, whatever is behind it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache

@@ -4,8 +4,6 @@ A node reports only its own commands and keyspace events, so those are read from
 lost or a shard channel moves, all subscriptions start again, and the user is told of the gap.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ It asks one node at a time and needs no permission, unlike `gather`: a restricte
 must not keep the shell from starting. It has its own connections, which are never in a transaction.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from contextlib import suppress

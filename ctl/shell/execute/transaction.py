@@ -10,8 +10,6 @@ A transaction that cannot go on stays open, and refuses all commands up to EXEC 
 would run on their own.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from ctl.core.execute.connect.redirects import REDIRECTS, REDIRECTS_MAX, Redirect

@@ -1,7 +1,5 @@
 """Removes RESP3 attributes from a stream of replies. hiredis would return each as a value of its own."""
 
-from __future__ import annotations
-
 import re
 
 _HEADER = re.compile(rb"([$=!*~>%|])(\d{1,19})\r\n").fullmatch

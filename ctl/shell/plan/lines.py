@@ -1,7 +1,5 @@
 """Lines of input: their arguments, and whether they may hold a secret."""
 
-from __future__ import annotations
-
 import re
 
 from ctl.shell.plan.table import Argv

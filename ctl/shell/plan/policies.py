@@ -4,8 +4,6 @@ The servers say so in their command tips. `_POLICIES` adds what the tips lack, a
 also hold for a user who is denied COMMAND.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable, Sequence

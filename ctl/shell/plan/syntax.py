@@ -4,8 +4,6 @@ A syntax is a sequence of terms. Each typed word turns it into the sequences tha
 several if the word is ambiguous. Servers accept adjacent options in any order, so a skipped one remains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -3,8 +3,6 @@
 A user may be denied COMMAND, so the table may be empty. Redirections then lead to the right node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

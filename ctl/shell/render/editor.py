@@ -1,7 +1,5 @@
 """The line editor: completion, syntax hints and recall. Only this module imports prompt_toolkit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from prompt_toolkit import PromptSession

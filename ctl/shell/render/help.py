@@ -1,7 +1,5 @@
 """The text of HELP."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from difflib import get_close_matches
 from textwrap import TextWrapper, fill

@@ -1,7 +1,5 @@
 """The shell's three forms of a reply: readable, raw and JSON."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

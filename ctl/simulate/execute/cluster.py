@@ -1,7 +1,5 @@
 """A scenario's nodes in the simulator of `gossip.testing`: starts them, injects faults, and observes them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -7,8 +7,6 @@ last change in its shard, and only repeats a write that has failed.
 A running cluster's records are put into the nodes' files. Other shards create theirs, as real ones do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

@@ -7,8 +7,6 @@ That is when all nodes have noticed the faults, and each shard is available or h
 does not get there ends after LIMIT_TIMEOUTS node timeouts without a change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The directives that a simulation obeys, and the core's settings for their values."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from ctl.core.plan.steps import ArgumentError

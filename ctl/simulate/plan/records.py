@@ -1,7 +1,5 @@
 """Whether a simulated cluster keeps shard records, and which ones it starts with."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ replicas that must confirm its writes. Clients are ideal: they find that node at
 after the fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal

@@ -4,8 +4,6 @@ A fault's target is a node, `host:HOST`, `zone:ZONE`, or `primaries:N` for that 
 percentage, drawn by the seed. Clients are on the side of the network that has the most primaries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

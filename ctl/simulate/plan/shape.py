@@ -4,8 +4,6 @@ The result is an `Inspection`, as of a running cluster, so a simulation treats b
 the hosts in turn, and hosts to the zones. They get the roles that `ctl cluster create` would give them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256

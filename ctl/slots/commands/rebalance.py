@@ -1,7 +1,5 @@
 """`ctl cluster rebalance`"""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

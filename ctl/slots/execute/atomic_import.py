@@ -6,8 +6,6 @@ retries a failed task until it gets `CANCEL`, even if ctl has been killed.
 Source: redis-server 8.8.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

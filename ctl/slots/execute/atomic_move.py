@@ -9,8 +9,6 @@ first looks for a job that is already running.
 Source: the pages of these commands, Valkey 9.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Asks nodes whether they have enough free memory, before the steps of a change."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl.changes.plan.change import Attach, Move, Step

@@ -11,8 +11,6 @@ Reading a value resets its idle time on a server without CLIENT NO-TOUCH. Then a
 that ctl never makes one of them look newer.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace

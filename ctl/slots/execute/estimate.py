@@ -4,8 +4,6 @@ Bytes come from CLUSTER SLOT-STATS if it reports `memory-bytes`. Otherwise they 
 MEMORY USAGE, or the length of DUMP if the node lacks that command.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

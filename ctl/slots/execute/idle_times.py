@@ -6,8 +6,6 @@ shortens them. So the shortest idle time decides if it is known to come from a l
 Without that directive or an LRU policy, Shoal counts from the first OBJECT IDLETIME. Such times are not read.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

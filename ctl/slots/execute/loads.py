@@ -1,7 +1,5 @@
 """The load of every slot, for a rebalance: from the nodes' statistics, or counted."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from ctl.core.execute.connect.fleet import Fleet

@@ -5,8 +5,6 @@ before it has saved, and neither an AOF nor a replica has taken its place, the c
 once, since there may be no remedy. No keys are compared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from ctl.changes.execute.journal.context import ChangeContext

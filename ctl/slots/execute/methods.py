@@ -1,7 +1,5 @@
 """Keeps atomic and key-by-key moves apart: a node with an open slot refuses to start an atomic migration."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -8,8 +8,6 @@ At the end of a move, all reachable nodes must agree on the owner of its slots.
 In a large cluster only its two shards are asked then, and the others once, at the end of the change.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence

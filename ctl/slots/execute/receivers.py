@@ -1,7 +1,5 @@
 """Makes the targets of a move save its keys, before the source's next snapshot or sync drops them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 import trio

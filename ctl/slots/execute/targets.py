@@ -1,7 +1,5 @@
 """Checks that a move neither destroys nor revives keys at either end."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl.changes.plan.change import Move

@@ -4,8 +4,6 @@ Boundaries are those of `redis-cli --cluster create` (each is rounded, so sizes 
 makes a three-node cluster look the way every tutorial shows it: 0-5460, 5461-10922, 10923-16383.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from gossip.slots import SLOT_COUNT

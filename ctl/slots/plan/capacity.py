@@ -6,8 +6,6 @@ limit counts too. Slots that a node gives away in the same change are not subtra
 later than the others arrive.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

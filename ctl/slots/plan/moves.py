@@ -1,7 +1,5 @@
 """Shared by all plans that move slots: valid sources and targets, preconditions, and risks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from ctl.changes.plan.change import Move

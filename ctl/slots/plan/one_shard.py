@@ -1,7 +1,5 @@
 """`cluster-one-shard`: a cluster whose slots stay in one shard, so that requests may combine any keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from ctl.changes.plan.change import Move, Step

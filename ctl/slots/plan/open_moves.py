@@ -4,8 +4,6 @@ This is for when there is no journal, because ctl ran on another machine or anot
 open slot identifies both ends: the source names its target, or the target names its source.
 """
 
-from __future__ import annotations
-
 from ctl.changes.plan.change import Change, Move, Roster
 from ctl.core.plan.steps import PlanError
 from ctl.snapshot import ClusterSnapshot, Member

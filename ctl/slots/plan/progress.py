@@ -1,7 +1,5 @@
 """The progress that a change reports while it moves slots."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -10,8 +10,6 @@ slot that brings both closer. Moving heavy slots first keeps the count low. It s
 the threshold, or when no slot is light enough to help.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Container, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Which slots a reshard moves: a given number, taken from the sources in proportion, or the named slots."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl import text

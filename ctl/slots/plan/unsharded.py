@@ -5,8 +5,6 @@ of its name. It would redirect clients away from most keys of such a database, s
 as the slot's owner nor as a replica, which may become the owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ctl.changes.plan.change import Attach, Move, Step

@@ -4,8 +4,6 @@ Where they disagree, expiry times are *shifted* by the difference, so that each 
 shift is whole seconds, and 0 for clocks that agree within a second: times then stay exactly as they are.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Compares the defaults of new filters, time series and streams, on which propagated commands depend."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

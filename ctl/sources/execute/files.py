@@ -9,8 +9,6 @@ A crash, or copying the files of a server that is still writing, truncates the l
 command. Like a server, ctl imports the complete commands and reports the truncation.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE

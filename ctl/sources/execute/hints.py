@@ -1,7 +1,5 @@
 """The errors of a wrong source, with hints that name its own options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 

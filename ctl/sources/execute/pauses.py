@@ -4,8 +4,6 @@ Such a transaction reserves slots at several primaries. If it waits at a paused 
 reservations at the others, and those hold up CLIENT PAUSE, CONFIG SET and CLIENT UNPAUSE there.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager
 
 from ctl.backup.execute.fence import Fence, fenced

@@ -5,8 +5,6 @@ A server loads an `aof` with expiry off, since it has logged each expiry as a de
 leaves a doubt is replayed both ways, and refused if the results differ.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Describes the source of an import or a verification: a server, a cluster or files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -14,8 +14,6 @@ times in a row; once is not enough, since a key may change and change back. A ke
 *undecided*, until `settle` compares it while the source's writes are paused.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field

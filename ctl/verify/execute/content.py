@@ -6,8 +6,6 @@ seen, the graph of a vector set, a HyperLogLog's cached estimate, and the order 
 Digests are made of Python's keyed 64-bit hash, so they can be compared only within one process.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from itertools import chain

@@ -4,8 +4,6 @@ A temporary node on this machine loads the data, one shard of a backup at a time
 any other source. Files are read as `import` reads them. All functions raise CtlError.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager

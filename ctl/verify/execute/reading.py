@@ -1,7 +1,5 @@
 """Reads keys, function libraries and search definitions from one side. All functions raise CtlError."""
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64decode
 from collections.abc import Sequence
 from functools import partial

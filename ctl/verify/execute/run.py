@@ -1,7 +1,5 @@
 """Verifies a cluster against a server or another cluster, or its replicas against their primaries."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass

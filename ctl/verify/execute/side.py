@@ -1,7 +1,5 @@
 """One side of a comparison: a server or a cluster, read with ordinary commands while it serves clients."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

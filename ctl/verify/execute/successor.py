@@ -1,7 +1,5 @@
 """Compares one replica with its primary before it takes over: see `ctl.roles.execute.successors`."""
 
-from __future__ import annotations
-
 from ctl.backup.execute.filters import served
 from ctl.backup.plan.backup import OwnedKeyFilter, TransferProgress
 from ctl.core.execute.connect.fleet import Fleet

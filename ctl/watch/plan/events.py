@@ -5,8 +5,6 @@ goes within one interval is not seen. Roles, health, epochs, owners, links and o
 id, so a node that returns with another address is still the same node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal

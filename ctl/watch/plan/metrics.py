@@ -4,8 +4,6 @@ LATENCY HISTOGRAM counts calls since the node started, in power-of-two buckets o
 of two samples gives the calls between them. Percentiles are estimated from buckets and may be off by a third.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Plays a range of seeds. Fails if one does, or if a safety rule has decided nothing in all of them."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from argparse import ArgumentParser

@@ -4,8 +4,6 @@ A run has a few rounds. In each, several faults overlap with an operator's work,
 recover. The faults stay within the assumptions of gossip/durable/README.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from functools import partial

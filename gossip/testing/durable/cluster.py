@@ -1,7 +1,5 @@
 """A simulated cluster whose nodes replicate, keep files and serve clients, with its faults."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial

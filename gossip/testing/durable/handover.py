@@ -1,7 +1,5 @@
 """One slot's atomic migration, with the calls to the cores that `node.slot_migration` makes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 

@@ -7,8 +7,6 @@ A transaction is one write in each of its slots. All count as confirmed once it 
 has shown one of them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

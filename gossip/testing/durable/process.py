@@ -1,7 +1,5 @@
 """A simulated process that runs clients' commands, and holds their replies as its `CommitRule` says."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

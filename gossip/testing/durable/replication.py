@@ -7,8 +7,6 @@ PSYNC        ──▶
 ACK          ──▶           once the files have it
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

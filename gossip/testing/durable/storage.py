@@ -3,8 +3,6 @@
 Each write has a number, and sets that bit in its slot's value. So a value shows which writes it includes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Parts and marks are `Data`, so replicas and files have them too. Reservations an
 A message that cannot pass is lost, and the lease of its reservation or part then runs out.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """SENTINEL subcommands that configure monitoring or force a failover. Error texts are Redis 7.0's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import fields, replace
 from itertools import islice

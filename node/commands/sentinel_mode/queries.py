@@ -3,8 +3,6 @@
 These belong to the group "sentinel", and are in the command table only in sentinel mode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from gossip.sentinel.messages import HELLO_CHANNEL, IsDownRequest

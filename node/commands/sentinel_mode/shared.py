@@ -1,7 +1,5 @@
 """Helpers shared by the sentinel commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.sentinel.model import Master

@@ -1,7 +1,5 @@
 """Access."""
 
-from __future__ import annotations
-
 from node.config.declare import choice, integer, secret, text
 from node.config.kinds import LONG_MAX
 

@@ -1,7 +1,5 @@
 """Cluster."""
 
-from __future__ import annotations
-
 from node.config import checks
 from node.config.declare import choice, integer, memory, optional, special, text, yes_no
 from node.config.kinds import LONG_MAX, ULONG_MAX

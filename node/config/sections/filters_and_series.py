@@ -1,7 +1,5 @@
 """Defaults of new filters and time series."""
 
-from __future__ import annotations
-
 from node.config import checks
 from node.config.declare import choice, integer, special
 from node.config.kinds import LONG_MAX, MB, Number

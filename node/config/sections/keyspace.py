@@ -1,7 +1,5 @@
 """Keyspace, memory and values."""
 
-from __future__ import annotations
-
 from node.config import checks
 from node.config.declare import choice, integer, memory, special, yes_no
 from node.config.kinds import INT_MAX, LONG_MAX, ULONG_MAX, MemoryOrShare

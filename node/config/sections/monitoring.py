@@ -1,7 +1,5 @@
 """Monitoring."""
 
-from __future__ import annotations
-
 from node.config.declare import integer, special, yes_no
 from node.config.kinds import LONG_MAX, MB
 from node.config.special_kinds import Addresses, Percentiles

@@ -1,7 +1,5 @@
 """Network."""
 
-from __future__ import annotations
-
 from node.config.declare import integer, memory, memory_or_percent, octal, optional, special, yes_no
 from node.config.kinds import MB, UINT_MAX
 from node.config.special_kinds import Addresses, BufferLimit, OutputBufferLimits, OutputBufferLimitsKind

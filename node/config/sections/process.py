@@ -1,7 +1,5 @@
 """Process and log."""
 
-from __future__ import annotations
-
 from node.config import checks
 from node.config.declare import choice, integer, optional, special, text, yes_no
 from node.config.directive import Directive

@@ -1,7 +1,5 @@
 """Replication."""
 
-from __future__ import annotations
-
 from node.config.declare import choice, integer, memory, optional, secret, special, yes_no
 from node.config.kinds import LONG_MAX, MB
 from node.config.special_kinds import PrimaryAddress

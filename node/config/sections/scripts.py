@@ -1,7 +1,5 @@
 """Scripts and client-side caching."""
 
-from __future__ import annotations
-
 from node.config.declare import integer
 from node.config.kinds import LONG_MAX
 

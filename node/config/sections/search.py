@@ -1,7 +1,5 @@
 """Search."""
 
-from __future__ import annotations
-
 from node.config.declare import choice, integer, memory, yes_no
 from node.config.kinds import LONG_MAX
 

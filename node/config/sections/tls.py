@@ -1,7 +1,5 @@
 """TLS."""
 
-from __future__ import annotations
-
 from node.config.declare import choice, integer, optional, yes_no
 
 _NOT_IN_PYTHON = "Python's ssl module leaves it to OpenSSL"

@@ -1,7 +1,5 @@
 """Declares the JSON commands, which have most of their properties in common."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from node.registry.keyspec import KeySpec, key

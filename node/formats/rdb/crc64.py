@@ -4,8 +4,6 @@ It uses the Jones polynomial (0xad93d23594c935a9), reflected, with initial value
 the checksum of `a + b` is `crc64(b, crc64(a))`, and a stream can be checksummed incrementally.
 """
 
-from __future__ import annotations
-
 from node.engine.files.crc64 import crc64
 
 __all__ = ["crc64"]

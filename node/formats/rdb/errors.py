@@ -1,7 +1,5 @@
 """Errors in RDB data, with their offsets."""
 
-from __future__ import annotations
-
 
 class RdbError(Exception):
     """Invalid RDB data. `offset` is the position of the error from the start of the stream. `where` is a

@@ -7,8 +7,6 @@ key and value. This module buffers only one record and the piece it arrived in, 
 socket slot by slot, and be loaded while it arrives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from io import SEEK_END, BytesIO
 from typing import NamedTuple

@@ -9,8 +9,6 @@ A module's data is a sequence of numbers and strings, each preceded by a type co
 Source: Redis's module API, RedisModule_SaveUnsigned and its like.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from itertools import chain

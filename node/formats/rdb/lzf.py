@@ -11,8 +11,6 @@ compiled code rejects.
 Source: the LZF format as Redis writes it in RDB strings.
 """
 
-from __future__ import annotations
-
 from node.engine.files import lzf as compiled
 from node.formats.rdb.errors import RdbError
 

@@ -7,8 +7,6 @@ that stands for its decimal text, or 3 for LZF (compressed length, length, compr
 is a length followed by bytes.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from node.base.free_memory import can_allocate

@@ -7,8 +7,6 @@ Shoal's own records are AUX fields, which other servers ignore.
 Source: files of RediSearch 2.4 to 8.0 (versions 20 to 24 of `ft_index0`); 25 to 27 were read from its source.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

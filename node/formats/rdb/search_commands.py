@@ -7,8 +7,6 @@ underscore.
 Source: read from RediSearch 2.6 to 8.10; no such stream was recorded.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

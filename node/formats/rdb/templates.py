@@ -11,8 +11,6 @@ DUMP writes the last two, and the engine reads them. All become ordinary hashes.
 Source: Redis's description of the feature, and what other readers expect. No such file was available.
 """
 
-from __future__ import annotations
-
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.primitives import Reader
 from node.formats.rdb.value import Value, read_value

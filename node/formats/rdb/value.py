@@ -6,8 +6,6 @@ or Valkey 9 (`RdbDialect`). A payload carries the oldest version that knows its 
 server can report a useful error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

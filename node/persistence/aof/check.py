@@ -9,8 +9,6 @@ commands. --salvage cuts at the damage wherever it is, reports what is lost, and
 Exit status: 0 if the AOF is valid (or has been repaired), 1 if not, 2 for a usage error.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -7,8 +7,6 @@ redis-server ignores that lock and takes none itself.
 Source: redis.conf's chapter on append-only mode; names and steps are those of Redis 7.0.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

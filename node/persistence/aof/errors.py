@@ -1,7 +1,5 @@
 """Errors of the append-only file."""
 
-from __future__ import annotations
-
 
 class AofError(Exception):
     """The AOF cannot be used or written; the message names the file, and the offset if there is one."""

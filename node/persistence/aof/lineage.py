@@ -14,8 +14,6 @@ Any other snapshot is ignored, as in Redis. But if no directive has asked for th
 snapshot there expects it to be loaded. So the node then refuses to start.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -17,8 +17,6 @@ counts until the next command. Marks allow no partial resync either, since opera
 replica's final snapshot does, if it vouches for them (lineage.py).
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

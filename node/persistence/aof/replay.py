@@ -18,8 +18,6 @@ fails because of the data it finds is skipped, and logged, unless propagation-er
 Source: redis.conf, aof-load-truncated, aof-use-rdb-preamble and propagation-error-behavior.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import time

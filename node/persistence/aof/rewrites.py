@@ -10,8 +10,6 @@ Source: https://redis.io/commands/bgrewriteaof/; redis.conf, auto-aof-rewrite-pe
 7.0.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -5,8 +5,6 @@ ends where the damage starts, and the later files are removed from the manifest.
 is removed from the data set stays in the directory under another name.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import re

@@ -11,8 +11,6 @@ are until the new base replaces them, and writes are refused until then.
 Source: redis.conf's chapter on append-only mode; https://redis.io/docs/management/persistence/.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from contextlib import suppress

@@ -11,8 +11,6 @@
 A failed rewrite does not change the state; in STARTING it is retried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

@@ -18,8 +18,6 @@ command is never left in the file. After a failed sync, `service` writes all dat
 Source: redis.conf's chapter on append-only mode.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import time

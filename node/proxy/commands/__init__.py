@@ -1,7 +1,5 @@
 """Commands that answer for the whole cluster. Importing a file registers its handlers."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from node.base.installation import load_packages

@@ -4,8 +4,6 @@ Every node runs the request. On a link it takes the link's own client for the ca
 connections between nodes (`node.commands.client`). Other servers cannot, so their lists are filtered here.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 

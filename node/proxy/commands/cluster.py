@@ -12,8 +12,6 @@ cluster-announce-proxy-endpoint, the server name of the TLS handshake, or the co
 Nothing means "the same port", so another port number must be announced, or mapped by the client.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """CONFIG GET and CONFIG RESETSTAT for the whole cluster."""
 
-from __future__ import annotations
-
 from node.config import table as directives
 from node.proxy.commands.info_fields import NEVER_RESET, total_limit
 from node.proxy.commands.survey import Survey, replies_of, sending, surveys

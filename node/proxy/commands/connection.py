@@ -1,7 +1,5 @@
 """RESET, WAIT and WAITAOF, which concern the state of the session."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.config import table as directives

@@ -4,8 +4,6 @@ Logs come from all nodes, since a replica has clients too, and may have been a p
 come from the primaries.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from itertools import accumulate
 

@@ -5,8 +5,6 @@ for them, and names the number of those that are missing instead of failing. Whe
 requests without arguments share their results (`node.proxy.shared_info`).
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections import defaultdict

@@ -4,8 +4,6 @@ Counters go through the ledger (`node.proxy.shared_counters`). Any other number 
 below says otherwise. Ratios and the `_human` fields are computed from the results.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

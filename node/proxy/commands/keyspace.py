@@ -1,7 +1,5 @@
 """DBSIZE, KEYS, RANDOMKEY, FLUSHDB and FLUSHALL over all shards."""
 
-from __future__ import annotations
-
 import random
 
 from node.proxy.commands.sweep import Sweep, change_every_shard

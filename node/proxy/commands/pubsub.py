@@ -1,7 +1,5 @@
 """PUBSUB for the whole cluster. Each node reports its own clients, and none of the relays (relay.py)."""
 
-from __future__ import annotations
-
 from node.proxy.forwarding.frames import elements
 from node.proxy.sessions.gathering import ClusterClient, checked, union_of
 from node.proxy.sessions.handlers import gathers

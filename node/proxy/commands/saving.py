@@ -1,7 +1,5 @@
 """SAVE, BGSAVE and BGREWRITEAOF. With `cluster-one-shard`, the primary's files have all the data."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.proxy.sessions.errors import refused

@@ -9,8 +9,6 @@ One CLUSTERSCAN stays in one shard's range of slots. If it ends with that range,
 what is left of COUNT. Nodes do not tell how many keys a filter has dropped, so the ranges are limited too.
 """
 
-from __future__ import annotations
-
 import re
 from zlib import crc32
 

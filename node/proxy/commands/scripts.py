@@ -1,7 +1,5 @@
 """SCRIPT and FUNCTION on a proxy port. `node.cluster.script_exchange` spreads the scripts of EVAL."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

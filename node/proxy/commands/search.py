@@ -1,7 +1,5 @@
 """The commands that change the definitions of search indexes."""
 
-from __future__ import annotations
-
 from node.proxy.sessions.gathering import ClusterClient
 from node.proxy.sessions.handlers import gathers
 

@@ -1,7 +1,5 @@
 """The commands that change users and directives. On a proxy port they do so for the whole cluster."""
 
-from __future__ import annotations
-
 from node.base.eager import in_trio
 from node.base.errors import CommandError
 from node.config.redis_modules import from_older_form

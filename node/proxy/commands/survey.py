@@ -4,8 +4,6 @@ Such a request is for a node and not for a slot, so it is never redirected or re
 has no clients and no logs, and is left out. One that is up but does not answer makes the reply incomplete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import NamedTuple

@@ -17,8 +17,6 @@ turns out to be open or a key arrives behind a fence.
 Redis and Valkey lack _COVERAGE. Their slots are taken from this node's view of the cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial, reduce
 from operator import or_

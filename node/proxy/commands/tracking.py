@@ -1,7 +1,5 @@
 """CLIENT TRACKING. With REDIRECT, it first finds the node that the target is connected to."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from gossip.member import Member

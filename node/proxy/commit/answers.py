@@ -7,8 +7,6 @@ Each answer follows a new entry in the log, and leaves once no successor can lac
 that can be lost, and no successor was elected before the question came. A lease would not prove the latter.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from gossip.core import Core

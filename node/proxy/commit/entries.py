@@ -8,8 +8,6 @@ Shards and slots are separated by commas. The context is encoded like a request:
 and the texts of the scripts that the requests name by their hashes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

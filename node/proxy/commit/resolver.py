@@ -11,8 +11,6 @@ A shard is *gone* once no member that could answer has belonged to it for a node
 marks, or its data is lost. So it counts as knowing nothing, unless another shard has run its part.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import defaultdict
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Runs a prepared part without its link, perhaps on another node than the one that has checked it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.acl.service import Acl

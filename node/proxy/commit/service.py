@@ -1,7 +1,5 @@
 """Puts the table, the answers and the resolver together. A node without a proxy port has them too."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from gossip.member import Member

@@ -4,8 +4,6 @@ On a primary, each part has a reservation (`node.dispatch.reservations`) until i
 usually decides that at once, by EXEC or DISCARD. Otherwise the part is *undecided*, and left to the resolver.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from functools import partial

@@ -4,8 +4,6 @@ A node proves that it is a member (`node.cluster.proofs`), and sends `_TRUNK`. T
 and becomes a trunk. A link on it only names its user, since its client has logged in at the other node.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

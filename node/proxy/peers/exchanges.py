@@ -5,8 +5,6 @@ yields encoded requests, and gets their replies, or None if the link is lost. Th
 have their replies. Only a link that has yet to connect gets a task, and holds up no other.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Generator
 from functools import partial

@@ -6,8 +6,6 @@ an HMAC of that challenge and its user's name, keyed by one of the user's passwo
 
 # Remove in 0.16, with `Trunk.challenge`, UNPROVEN_LOGIN and `LinkManager._prove_as_before`
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The state of a client's connection that its links must have too."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from node.client.client import Client

@@ -5,8 +5,6 @@ Redis and Valkey take no trunks. A *plain* link to one of them is a connection t
 with the client's password, and carries no request before that has succeeded.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Awaitable, Callable

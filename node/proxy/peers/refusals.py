@@ -5,8 +5,6 @@ A script may reply with any error after it has written. So only the exact texts 
 Source: the Redis cluster specification, "MOVED redirection" and "ASK redirection".
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

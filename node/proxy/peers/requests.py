@@ -4,8 +4,6 @@ A link is an ordinary client of the other node, so rename-command applies to it.
 this node's names.
 """
 
-from __future__ import annotations
-
 import secrets
 from itertools import count
 

@@ -4,8 +4,6 @@ A request is sent again only if it has certainly not run, or if it only reads. I
 otherwise waits for the cluster to change, for at most `cluster-proxy-timeout`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass

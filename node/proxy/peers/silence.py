@@ -5,8 +5,6 @@ to read, the kernel sends no keepalives, and probes the closed window ever more 
 node timeout, and only what was sent and never acknowledged counts.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 

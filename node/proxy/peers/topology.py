@@ -1,7 +1,5 @@
 """Where the proxy finds the other nodes: the cluster's state, reduced to addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import trio

@@ -1,7 +1,5 @@
 """The state of a session that its components share, and what sessions need of their node."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import cached_property

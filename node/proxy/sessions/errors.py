@@ -1,7 +1,5 @@
 """The errors for requests that a proxy port cannot serve."""
 
-from __future__ import annotations
-
 from node.base.errors import CommandError
 from node.base.remedies import ANY_KEYS, NO_SWAPDB, SAME_TAG
 from node.engine.core.crc16 import key_slot

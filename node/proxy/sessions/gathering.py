@@ -3,8 +3,6 @@
 None of them is atomic. If a part fails, its error is the reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ A command that declares `route=Route.SESSION` (`node.registry.spec`) has its han
 A handler that needs the session, or lets the command run at this node too, uses `serves` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TypeVar

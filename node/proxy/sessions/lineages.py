@@ -5,8 +5,6 @@ write. So a slot may have lost writes when its lineage changes, unless it has mo
 another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

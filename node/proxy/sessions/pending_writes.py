@@ -6,8 +6,6 @@ each client has the slots that it has written since a replica last confirmed its
 instead.
 """
 
-from __future__ import annotations
-
 import trio
 
 from gossip.member import NO_SLOTS, Member

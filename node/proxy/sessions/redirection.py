@@ -8,8 +8,6 @@ ends, the target's node tells the target to empty its cache. That node may be cu
 the client is disconnected too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node.client.client import Client

@@ -12,8 +12,6 @@ A single server loses messages only together with the connection. So the client 
 refuses a subscription, is missing for `cluster-proxy-timeout`, or has gone on without its link.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from functools import partial

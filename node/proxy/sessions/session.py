@@ -3,8 +3,6 @@
 Such work runs in a task, which fills the request's place. The client's next request waits for that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import cached_property, partial

@@ -1,7 +1,5 @@
 """The relays and trackers that need links to other nodes even while their clients send nothing."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from node.proxy.peers.topology import Topology

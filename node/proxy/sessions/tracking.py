@@ -7,8 +7,6 @@ Whenever an invalidation may have been missed, the client is told to empty its c
 With REDIRECT, all messages go to the target instead (redirection.py).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ Keys are watched by the client's links. EXEC fails, as if a key had changed, if 
 watched slot moves. It also fails where it would have to be repeated, since an attempt ends the watch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """FT.AGGREGATE, and what FT.HYBRID shares with it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

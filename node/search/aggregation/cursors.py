@@ -4,8 +4,6 @@ After a GROUPBY a cursor holds the rest of the result. Otherwise it holds keys, 
 their documents. Without a SORTBY those are only the next keys in order, and the query runs again for more.
 """
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """GROUPBY. Rows are set aside until there are many, so that a reducer is called once for many of a group."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Each node sends its best of both queries. The node that answers cuts them to the
 two lists, and runs the whole pipeline on the result.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Any

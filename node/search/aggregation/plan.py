@@ -7,8 +7,6 @@ The node that answers merges these parts and runs the other sections. A single n
 Names are resolved here, once: the stages know columns only by their numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial

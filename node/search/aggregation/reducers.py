@@ -4,8 +4,6 @@ A state, as a list, is a summary too, and survives msgpack. The result does not 
 divided: sums are exact until the end, and lists are sorted.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Rows as RESP."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from node.base.steps import Steps, drained

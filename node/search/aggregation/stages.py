@@ -1,7 +1,5 @@
 """The stages that look at one row at a time, and LIMIT."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from heapq import merge

@@ -4,8 +4,6 @@ Each row has a rank: bytes that compare as the rows are ordered. At first it is 
 puts the encoded values in front of it. So the order is total, and is the same wherever rows are compared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The values that steps see of JSON documents. Unlike what LOAD shows, they are the same in every dialect."""
 
-from __future__ import annotations
-
 from node.search.functions import Column, number_of
 from node.search.index.reading import Source
 from node.search.query.selection import Selection

@@ -8,8 +8,6 @@ Outside a cluster the commands themselves are propagated. Versions then count ch
 a replica arrives at the same ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from hashlib import blake2b

@@ -5,8 +5,6 @@ definitions. It replies when the others have the change. A transaction or a scri
 it. A change that loses against one without the lock is judged again.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from node.acl.service import Acl

@@ -1,7 +1,5 @@
 """The arguments of FT.CREATE and FT.ALTER ⇄ a `Schema`. The functions that read raise CommandError."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import replace

@@ -5,8 +5,6 @@ ordinary write: it is propagated, waits for a pause to end, and is refused once 
 In a cluster a query gets a batch from each shard, and the node that was asked sends a DEL for each key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple

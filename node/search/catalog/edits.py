@@ -1,7 +1,5 @@
 """What the commands that change definitions mean for the catalog. The functions raise CommandError."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

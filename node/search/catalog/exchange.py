@@ -25,8 +25,6 @@ A node that has just started may lack some, so its report covers all that preced
 all, it reports only once another node does: a cluster without search sends nothing.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager

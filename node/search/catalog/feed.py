@@ -5,8 +5,6 @@ PING, which every replica ignores. A new replication history starts with the who
 primary may have missed changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

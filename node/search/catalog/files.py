@@ -4,8 +4,6 @@ A node reads its catalog, and only without one the records of Redis. Those are w
 because a server without its search module refuses a file that has them.
 """
 
-from __future__ import annotations
-
 import heapq
 import tempfile
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Finds the terms that a pattern or a misspelled word stands for. Raises CommandError."""
 
-from __future__ import annotations
-
 from node.base.steps import Steps
 from node.engine.core.glob import matches_in_steps
 from node.search.budget import REPLY_COPIES, Budget

@@ -4,8 +4,6 @@ A *scan* indexes the keys of slots that came or went without a signal for each: 
 those of a file or a migration. A query waits for the scan by doing its steps, so it misses no key.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections import Counter

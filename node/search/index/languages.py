@@ -1,7 +1,5 @@
 """Stemming, by Snowball's algorithms. Only a node that needs them imports them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from importlib.util import find_spec

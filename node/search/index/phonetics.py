@@ -1,7 +1,5 @@
 """Words that sound alike: those with the same primary code of Lawrence Philips's Double Metaphone."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 

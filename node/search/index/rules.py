@@ -1,7 +1,5 @@
 """Which keys an index covers, and the score and language of each."""
 
-from __future__ import annotations
-
 from node.search.arguments import parse_number
 from node.search.expressions import parse_expression
 from node.search.index.languages import language_numbers

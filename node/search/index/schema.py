@@ -1,7 +1,5 @@
 """The definition of an index. `definitions.py` reads one from FT.CREATE."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum

@@ -4,8 +4,6 @@ A shape includes its boundary. To compare two, the edges of each are cut whereve
 boundary. Each piece then lies wholly inside, outside or on the other, so its middle stands for it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

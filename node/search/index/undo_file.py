@@ -3,8 +3,6 @@
 A thread does all its I/O, in order. No caller waits for it longer than a few milliseconds.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -1,7 +1,5 @@
 """Reads an iterator in steps, one window of document numbers in each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from node.base.steps import Steps

@@ -3,8 +3,6 @@
 The values come with their parameters in place. All functions raise CommandError.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """FT.EXPLAIN: a query's tree as indented text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from node.base.errors import CommandError

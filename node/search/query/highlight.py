@@ -1,7 +1,5 @@
 """HIGHLIGHT and SUMMARIZE of FT.SEARCH: marks the matched words of a text, and cuts it to their context."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection
 from heapq import nlargest

@@ -1,7 +1,5 @@
 """FT.INFO. Clients read the RESP2 reply by position, so the order of the definition's fields is fixed."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import replace

@@ -4,8 +4,6 @@ Narrow ranges, circles, shapes and vectors are not found in the order of documen
 collected first, and charged to the query's budget.
 """
 
-from __future__ import annotations
-
 import math
 
 from node.base.steps import Steps

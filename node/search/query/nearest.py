@@ -4,8 +4,6 @@ An HNSW graph is used only where that should be cheaper than comparing all candi
 filter that few documents pass never loses results.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 

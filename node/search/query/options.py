@@ -1,7 +1,5 @@
 """The options that all queries share."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from node.base.errors import CommandError

@@ -3,8 +3,6 @@
 A *rank* is bytes that sort as a value does.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from heapq import merge

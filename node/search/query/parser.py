@@ -12,8 +12,6 @@ its value is never syntax.
 Applications send the same text again and again with another vector, so the trees of such queries are kept.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import chain
 from typing import cast

@@ -6,8 +6,6 @@
 4. ROWS: whole rows. After RANKS the query runs again among the chosen keys, so each row still matches it.
 """
 
-from __future__ import annotations
-
 from copy import copy
 from itertools import chain
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """FT.SEARCH. Each node finds its count and its first rows. `sharded.py` adds the rounds of a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

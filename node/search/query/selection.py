@@ -1,7 +1,5 @@
 """The documents that a query has matched on this node, and their values."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ A single match needs no score to be in order. So a shard that has at most one se
 and a look-up by a rare word takes one round.
 """
 
-from __future__ import annotations
-
 from heapq import merge
 from itertools import chain, islice
 from operator import itemgetter

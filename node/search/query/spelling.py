@@ -1,7 +1,5 @@
 """FT.SPELLCHECK and FT.TAGVALS: queries of the whole cluster about the terms of an index."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from heapq import merge

@@ -1,7 +1,5 @@
 """What scores depend on, other than the document itself."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

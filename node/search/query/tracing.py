@@ -1,7 +1,5 @@
 """Keeps the iterators of a query as a tree, for FT.PROFILE and EXPLAINSCORE."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

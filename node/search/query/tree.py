@@ -6,8 +6,6 @@ Text is unescaped, and folded (`tokens.fold`) unless it is for a case-sensitive 
 fields that a term may be in; None: all.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The indexed words that the text of a query stands for, and how many documents have them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from node.base.errors import CommandError

@@ -1,7 +1,5 @@
 """Empties a server, and finds out whether a test has changed more than its data."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ctl.core.execute.connect.fleet import Fleet

@@ -1,7 +1,5 @@
 """A cluster: who owns which slot, partitions, failovers and resharding."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import permutations

@@ -1,7 +1,5 @@
 """Turns running nodes into a cluster, adds a node to one, and tells whether its nodes agree."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

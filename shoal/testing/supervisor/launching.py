@@ -1,7 +1,5 @@
 """Has ctl start Shoal nodes as forks: see `shoal.testing.forks`."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Reserves ports against other supervisors, which may start at the same moment."""
 
-from __future__ import annotations
-
 import random
 from contextlib import ExitStack
 

@@ -6,8 +6,6 @@ port. All may raise CtlError, LinkError, ReplyError.
 The test may run ctl on the same directory, so nodes, processes and credentials are read from the record.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

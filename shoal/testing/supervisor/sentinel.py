@@ -1,7 +1,5 @@
 """A primary with replicas and sentinels."""
 
-from __future__ import annotations
-
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.errors import CtlError
 from ctl.local.execute.prefork import OWN_SERVER

@@ -1,7 +1,5 @@
 """Answers the requests of `shoal.testing.link`, and cleans up when they end."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import select

@@ -1,7 +1,5 @@
 """A single server without cluster mode."""
 
-from __future__ import annotations
-
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.local.execute import cluster as local
 from ctl.local.execute import ports

@@ -1,7 +1,5 @@
 """`ctl cluster audit` on real nodes."""
 
-from __future__ import annotations
-
 import os
 import signal
 from typing import Any

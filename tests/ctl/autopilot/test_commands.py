@@ -1,7 +1,5 @@
 """`ctl cluster autopilot` on real nodes."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Nodes that the autopilot has removed are fit to be spares."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

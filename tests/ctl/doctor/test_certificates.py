@@ -1,7 +1,5 @@
 """A certificate that expires soon shows in `doctor` and in the metrics."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """`ctl cluster doctor` on six nodes of ours and on six redis-servers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl.doctor.execute: what the replies mean."""
 
-from __future__ import annotations
-
 import pytest
 
 from ctl.doctor.execute import commands_per_s, is_open, large_commands, slow_commands, written_bytes_per_s

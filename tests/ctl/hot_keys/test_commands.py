@@ -1,7 +1,5 @@
 """`ctl cluster hot-keys` on six nodes of ours and on six redis-servers, of which those before 8.6 cannot."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

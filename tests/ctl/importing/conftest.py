@@ -1,7 +1,5 @@
 """A cluster to import into, and servers of every kind to import from."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`import --cutover`: afterwards nobody can write where nobody copies, or all is as before."""
 
-from __future__ import annotations
-
 import os
 import resource
 import secrets

@@ -1,7 +1,5 @@
 """A dry run refuses the libraries, users and amounts of data that the run refuses, and changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """A durable primary that waits for its election may have outdated data."""
 
-from __future__ import annotations
-
 import os
 import signal
 from typing import Any

@@ -1,7 +1,5 @@
 """An import loses, doubles and revives nothing, whatever happens meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An import destroys no copy and keeps TTLs right, under faults of the source, the clocks and ctl itself."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable, Iterator

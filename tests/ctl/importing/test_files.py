@@ -1,7 +1,5 @@
 """`import` of files as people have them: complete, in parts, cut by a crash, copied from a running server."""
 
-from __future__ import annotations
-
 import gzip
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Search indexes come along with `import`, `backup` and `restore`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

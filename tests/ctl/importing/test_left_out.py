@@ -1,7 +1,5 @@
 """What an import cannot bring is named and counted, and the exit status says so."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the source no longer has was deleted or lost. Unless ctl knows which, the operator decides."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, closing

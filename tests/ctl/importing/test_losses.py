@@ -1,7 +1,5 @@
 """Flushes that the counters hide, and events that only look like one."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """What an operator gets wrong with `import` and `restore`: each is named, with what to type instead."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Moving in from the files of other tools and servers, and back to one Redis server."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

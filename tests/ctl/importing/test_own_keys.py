@@ -1,7 +1,5 @@
 """Events between two round trips of a live import."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """The checks that a live import's target gets from its watcher and its verifier at the same time."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import trio

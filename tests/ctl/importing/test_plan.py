@@ -1,7 +1,5 @@
 """ctl.importing.plan: commands of a server without slots, split for a cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Imports of files that are composed from descriptions of Redis's formats: see `composed`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

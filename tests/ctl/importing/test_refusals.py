@@ -1,7 +1,5 @@
 """A command that is denied or disabled says nothing about the data, so it never passes in silence."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import closing

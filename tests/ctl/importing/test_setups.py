@@ -1,7 +1,5 @@
 """Imports between clusters with TLS and durable writes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

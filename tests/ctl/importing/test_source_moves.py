@@ -1,7 +1,5 @@
 """MIGRATE appears in a source's stream as DEL, and a slot move that goes wrong loses keys."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

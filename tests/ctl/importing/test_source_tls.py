@@ -1,7 +1,5 @@
 """The source has its own TLS options: it shares neither an authority nor a name with the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Sources that are not what they seem. Renamed commands and edited replies stand in for rare servers."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterable, Iterator
 from pathlib import Path

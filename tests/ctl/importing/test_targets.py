@@ -1,7 +1,5 @@
 """The cluster has users, definitions and clients of its own, and its nodes may differ."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

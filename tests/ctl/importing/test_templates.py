@@ -1,7 +1,5 @@
 """Restored and imported hashes share their field names as their originals did."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

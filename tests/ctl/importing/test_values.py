@@ -2,8 +2,6 @@
 which cannot.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

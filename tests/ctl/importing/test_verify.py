@@ -1,7 +1,5 @@
 """`ctl cluster verify`: equal data is found equal on any server, and each planted difference is found."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import threading

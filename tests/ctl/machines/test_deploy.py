@@ -1,7 +1,5 @@
 """What `deploy` makes before it touches a machine. tests/deploy/test_machines.py has the machines."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

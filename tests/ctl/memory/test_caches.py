@@ -1,7 +1,5 @@
 """ctl on caches with compressed strings or protected databases."""
 
-from __future__ import annotations
-
 import random
 import shlex
 from typing import Any

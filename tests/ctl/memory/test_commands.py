@@ -1,7 +1,5 @@
 """`ctl cluster memory`, and the same scan in `doctor`, on two primaries of Shoal, Redis and Valkey."""
 
-from __future__ import annotations
-
 import math
 import os
 import pty

@@ -1,7 +1,5 @@
 """ctl refuses no copy that fits, and evicts nothing for one without consent."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

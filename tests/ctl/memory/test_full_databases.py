@@ -1,7 +1,5 @@
 """Moves an unsharded database, which goes in one step, to a cache that can hardly hold it."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What ctl says about a node that lacks memory can be followed word for word."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

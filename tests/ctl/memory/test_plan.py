@@ -1,7 +1,5 @@
 """ctl.memory.plan: the totals of a scan."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections import Counter
 from random import Random

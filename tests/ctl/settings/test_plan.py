@@ -1,7 +1,5 @@
 """ctl.settings.plan"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

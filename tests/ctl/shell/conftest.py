@@ -1,7 +1,5 @@
 """Ways to run the shell: in the test's process, on pipes, and on a pseudo-terminal."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """`ctl simulate`: its answers for shapes, its refusals, and its predictions beside a real drill."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`ctl simulate` for shards with records: shapes, what running nodes report, and real faults beside it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

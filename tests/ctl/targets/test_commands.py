@@ -1,7 +1,5 @@
 """`ctl cluster targets`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """ctl.targets.plan: the metrics addresses of nodes on other machines."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.watch.execute: polls of a real node."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 
 from ctl.core.execute.connect.fleet import Credentials

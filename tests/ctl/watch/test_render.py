@@ -1,7 +1,5 @@
 """ctl.watch.render: a page fits the terminal, whatever there is to show."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

@@ -3,8 +3,6 @@
 The caller must be root, in a network of its own. The file `systemd` stands for that program.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The life of a deployed cluster. test_machines.py runs these as root, in a network of their own."""
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The image and the Compose files on a Docker engine, under a project name and a tag of their own."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Commands and clients on the machine that runs the shipped files."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

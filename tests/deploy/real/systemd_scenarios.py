@@ -1,7 +1,5 @@
 """The units on a running systemd, installed as the manual says."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 from collections.abc import Iterator

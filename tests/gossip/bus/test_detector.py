@@ -1,7 +1,5 @@
 """Failure detection: the specification's "Heartbeat and gossip messages" and "Failure detection"."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

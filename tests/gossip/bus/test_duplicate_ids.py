@@ -1,7 +1,5 @@
 """Copies of nodes must not replace the originals, and nodes that move must be accepted."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """How nodes come to know each other: the specification's "Nodes handshake"."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.effects import Send

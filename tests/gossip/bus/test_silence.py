@@ -1,7 +1,5 @@
 """A dark machine is found in seconds, with default settings, and a slow one is not taken for it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -3,8 +3,6 @@
 Node 1 starts as the primary. Its replicas follow, and then the nodes without data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """What the lease and the leader's watch cost, in the README's cluster of six nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.durable.leader import Leader

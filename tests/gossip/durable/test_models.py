@@ -1,7 +1,5 @@
 """Verifies this folder's models with SPIN. A case is a model's name and its switches."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults at each step of a handover from node 1 to node 2. The simulator's ledger checks every reply."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

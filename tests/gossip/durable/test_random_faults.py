@@ -1,7 +1,5 @@
 """A few seeds of the durable mode's soak, and the checks that it relies on."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.testing import voter_chaos

@@ -1,7 +1,5 @@
 """Transactions across shards in the simulator, and that its ledger notices when a rule is removed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -3,8 +3,6 @@
 The clusters here do without refused connections as evidence where the time of a failure matters.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.admin import FailoverMode

@@ -1,7 +1,5 @@
 """What follows an election, and the manual failover (the page of CLUSTER FAILOVER)."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.admin import FailoverMode

@@ -1,7 +1,5 @@
 """A replica that is known to be behind waits for the node timeout (`gossip.elections.lag`)."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

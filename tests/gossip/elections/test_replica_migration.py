@@ -1,7 +1,5 @@
 """Replica migration: the specification's "Replica migration" and its algorithm."""
 
-from __future__ import annotations
-
 from gossip.admin import SlotAction
 from gossip.effects import FollowPrimary
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident

@@ -1,7 +1,5 @@
 """A primary that comes back as another process does not overwrite its replicas."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from random import Random

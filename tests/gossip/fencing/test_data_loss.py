@@ -1,7 +1,5 @@
 """A restarted primary waits for its replicas: `gossip.fencing.data_loss`."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.admin import FailoverMode

@@ -1,7 +1,5 @@
 """Slots that change hands at one go, and what a majority knows of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.admin import SlotAction

@@ -1,7 +1,5 @@
 """Nodes whose disks have forgotten the last nodes.conf: others tell them what they have claimed."""
 
-from __future__ import annotations
-
 from gossip import nodes_conf
 from gossip.admin import FailoverMode
 from gossip.effects import BecomePrimary, Effect, Send, SlotsLost

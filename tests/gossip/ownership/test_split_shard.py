@@ -1,7 +1,5 @@
 """A replica takes over, and does not know of a slot that its primary has just got."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.admin import FailoverMode, SlotAction

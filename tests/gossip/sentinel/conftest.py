@@ -1,7 +1,5 @@
 """One sentinel's core, with its surroundings played by the test."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

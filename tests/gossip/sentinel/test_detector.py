@@ -1,7 +1,5 @@
 """Who counts as down, for us and for a quorum, and when we do not trust ourselves."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.sentinel.effects import AskOther, KillScript, Log

@@ -1,7 +1,5 @@
 """One vote an epoch, and what follows from who has whose."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

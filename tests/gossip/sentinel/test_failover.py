@@ -1,7 +1,5 @@
 """A failover step by step: who takes over, who follows, and what happens when somebody dies in its midst."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -3,8 +3,6 @@
 A failing seed prints how to play it again. `SHOAL_SENTINEL_SEEDS=100:200` chooses others than the usual ones.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """The simulated network has the manners of TCP."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -1,7 +1,5 @@
 """Users of a real node: from the configuration, through redis-py, across a rewrite and a new start."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 As in Redis, the first may learn counts and types, and whether an element that it names exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from itertools import islice

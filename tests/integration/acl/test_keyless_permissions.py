@@ -1,7 +1,5 @@
 """Key patterns do not guard commands without keys. Each is classified here by what guards it instead."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

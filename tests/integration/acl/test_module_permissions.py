@@ -1,7 +1,5 @@
 """Which reads of the modules' types a user may run who may only write the key."""
 
-from __future__ import annotations
-
 import pytest
 
 

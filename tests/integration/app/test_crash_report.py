@@ -1,7 +1,5 @@
 """A node that crashes says where in its log, and dies by the signal."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -1,7 +1,5 @@
 """A node as a process: what it logs, how it starts and how it ends."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

@@ -1,7 +1,5 @@
 """A node that cannot start ends at once and says why."""
 
-from __future__ import annotations
-
 import os
 import socket
 

@@ -1,7 +1,5 @@
 """A running node needs none of the files that an installation replaces."""
 
-from __future__ import annotations
-
 import shutil
 
 from releases import RELEASES

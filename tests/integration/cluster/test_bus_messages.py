@@ -1,7 +1,5 @@
 """Published messages on the cluster bus, between a node and a member that the test plays."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import socket

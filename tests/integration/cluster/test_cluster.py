@@ -1,7 +1,5 @@
 """A cluster of real processes, used by the tools people have."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """CLUSTERSCAN, CLUSTER FLUSHSLOT and REPLICATE NO ONE, beside Valkey 9.1 and in one cluster with it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """redis-py's own commands for every data type, through its cluster client, on a cluster of ours."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from typing import Any

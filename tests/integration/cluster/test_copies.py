@@ -1,7 +1,5 @@
 """Copies of a running cluster's files, started elsewhere: the original and its clients go on as before."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

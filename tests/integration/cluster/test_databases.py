@@ -1,7 +1,5 @@
 """Clusters with several databases, from outside: with redis-py, ctl, valkey-cli, and nodes of Valkey 9.1."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """A cluster whose nodes are all at `maxclients`, with more applications waiting to connect."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The end of an injected cut (DEBUG FAULT CUT-OFF) leaves no link that has skipped frames."""
 
-from __future__ import annotations
-
 from shoal.testing import Cluster
 from waiting import wait_until
 

@@ -1,7 +1,5 @@
 """With a password, only nodes that prove the cluster's key take part. No change of users cuts them off."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack, suppress
 

@@ -5,8 +5,6 @@ host names here, and the secrets are taken out of their nodes.conf before they s
 clusters" in docs/compatibility.md.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 import time

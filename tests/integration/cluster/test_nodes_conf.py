@@ -1,7 +1,5 @@
 """nodes.conf of real processes: one owner at a time, and never a start from half a file."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time

@@ -1,7 +1,5 @@
 """Pub/sub and transactions across a cluster of processes, one of them a redis-server, through redis-py."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator, Sequence

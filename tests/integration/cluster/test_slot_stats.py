@@ -1,7 +1,5 @@
 """CLUSTER SLOT-STATS of a node that owns some slots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

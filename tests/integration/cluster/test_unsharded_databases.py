@@ -1,7 +1,5 @@
 """Unsharded databases over the nodes' ordinary ports: each keeps all its keys in the slot of its number."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """CLUSTER VOTERS on real nodes. tests/gossip/test_voters.py has the protocol."""
 
-from __future__ import annotations
-
 import hiredis
 import pytest
 

@@ -1,7 +1,5 @@
 """Directives on real processes: every value that the peers offer is accepted, and has its effect."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -2,8 +2,6 @@
 and slots that move away.
 """
 
-from __future__ import annotations
-
 import time
 
 import hiredis

@@ -2,8 +2,6 @@
 expiry in order with the writes around it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import hiredis

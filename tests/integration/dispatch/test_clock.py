@@ -1,7 +1,5 @@
 """Each request of a pipeline sees the time at which it runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

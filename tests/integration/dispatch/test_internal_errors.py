@@ -4,8 +4,6 @@ affected, and the AOF and replicas stay equal to it. The module in bugs.py injec
 Only Python functions can be broken. To make compiled code fail, a test breaks a function that it calls.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Client-side caching with real processes: through redis-py, on a replica, and across a move of slots."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import redis

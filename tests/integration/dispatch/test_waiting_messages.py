@@ -2,8 +2,6 @@
 Valkey have it.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Setting the wall clock moves expiry times and timestamps, but no timeout, pause, age or period."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

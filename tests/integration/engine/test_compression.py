@@ -1,7 +1,5 @@
 """string-compression: clients see the same strings, and data that fitted once fits again."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Hashes share their field names on every node that they reach, and across worker threads."""
 
-from __future__ import annotations
-
 import random
 import re
 from concurrent.futures import ThreadPoolExecutor

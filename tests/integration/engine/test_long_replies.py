@@ -1,7 +1,5 @@
 """Replies that are built in slices equal those built at once, whatever other clients do meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import hiredis

@@ -1,7 +1,5 @@
 """Searches of vector sets that go on in threads, wherever clients ask for them."""
 
-from __future__ import annotations
-
 import os
 import random
 import struct

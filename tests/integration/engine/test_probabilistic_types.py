@@ -1,7 +1,5 @@
 """redis-py's clients for the probabilistic types, and these values on their way to servers that lack them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """A long string exists once: replies and the propagation log refer to it, and never see it change."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

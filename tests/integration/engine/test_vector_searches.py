@@ -1,7 +1,5 @@
 """The recipe for vector searches, by redis-py, while a cluster of six nodes changes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

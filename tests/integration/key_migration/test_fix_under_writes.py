@@ -1,7 +1,5 @@
 """Clients keep writing to a slot while `ctl cluster fix` moves its stranded keys to the owner."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

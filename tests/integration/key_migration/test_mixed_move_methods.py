@@ -1,7 +1,5 @@
 """One change moves some slots key by key and others atomically, and a node cannot do both at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

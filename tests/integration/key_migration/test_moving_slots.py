@@ -2,8 +2,6 @@
 nodes are killed in the midst of it.
 """
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """MIGRATE to a server that does not answer in RESP2 fails like any broken connection."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Scripts and blocked clients in a slot that moves key by key."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

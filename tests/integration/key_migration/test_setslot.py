@@ -1,7 +1,5 @@
 """CLUSTER SETSLOT is propagated to the replicas first, by real processes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from itertools import count

@@ -1,7 +1,5 @@
 """Copies share the templates of their originals."""
 
-from __future__ import annotations
-
 from shared_names import LISTS, fill_rare_lists, sharing_count
 from shoal.testing import Node
 from waiting import wait_until

@@ -1,7 +1,5 @@
 """A connection's mark keeps a full `volatile-*` node from evicting for migrated keys."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -1,7 +1,5 @@
 """A copy evicts nothing for its search indexes, even if they are larger than the original's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A copy whose keys take more than its original's evicts nothing for that, and returns to its limit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path

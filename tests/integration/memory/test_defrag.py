@@ -1,7 +1,5 @@
 """Active defragmentation gives a real node's memory back to the system, and changes no data."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from pathlib import Path

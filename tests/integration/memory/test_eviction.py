@@ -1,7 +1,5 @@
 """maxmemory on real processes: memory stays at the limit, replicas stay equal, hit rates are Redis's."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import subprocess

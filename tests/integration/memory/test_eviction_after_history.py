@@ -1,7 +1,5 @@
 """A replica or an AOF replays the whole history of the data, which must leave nothing that evicts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

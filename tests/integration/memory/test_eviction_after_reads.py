@@ -1,7 +1,5 @@
 """What a read takes or leaves evicts nothing until a write needs the room."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 from redis import Redis

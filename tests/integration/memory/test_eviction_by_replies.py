@@ -1,7 +1,5 @@
 """Long replies evict no keys."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The memory that serves a read or a deletion evicts no keys, during the request or after it."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

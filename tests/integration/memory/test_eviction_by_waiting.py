@@ -1,7 +1,5 @@
 """Requests that wait for another node evict no keys, nor do their replies."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A slot move takes so little memory that a small, nearly full node keeps its keys."""
 
-from __future__ import annotations
-
 import random
 import socket
 

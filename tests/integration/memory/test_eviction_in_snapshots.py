@@ -1,7 +1,5 @@
 """Memory that a snapshot is about to release costs no key and refuses no write, and it is bounded."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """HIMPORT's fieldsets are their client's memory."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Large values and whole databases leave a real node little by little, and the system gets their memory."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node on a kernel with pages of 64 KB, as some ARM servers have."""
 
-from __future__ import annotations
-
 import pytest
 
 from preloaded import preloaded

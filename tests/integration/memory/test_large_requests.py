@@ -1,7 +1,5 @@
 """Requests that need more memory than there is get an error, and the node goes on."""
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

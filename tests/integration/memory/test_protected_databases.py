@@ -1,7 +1,5 @@
 """Keys that are never evicted: those of maxmemory-protected-databases, and the lock of ctl."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Reads and deletions work on large values without a copy, or get an error. They never end the node."""
 
-from __future__ import annotations
-
 import json
 import socket
 from contextlib import ExitStack, suppress

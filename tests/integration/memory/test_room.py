@@ -1,7 +1,5 @@
 """Moving, restoring or importing more data than a node has room for costs only a cache its own keys."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Values that a module changes directly: no change is lost, and a value that it keeps stays safe."""
 
-from __future__ import annotations
-
 from ast import literal_eval
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Modules and scripts of the last release give the same replies, and their changes are not lost."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When accept fails, a server neither exits nor spins, and it accepts the connection once it can."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

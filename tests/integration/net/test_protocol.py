@@ -1,7 +1,5 @@
 """Bad, slow and strange clients: each gets Redis's error or its due, and nobody else notices."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct

@@ -1,7 +1,5 @@
 """redis-cli as a person uses it."""
 
-from __future__ import annotations
-
 import os
 import pty
 import select

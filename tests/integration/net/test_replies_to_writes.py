@@ -1,7 +1,5 @@
 """A job reaches its worker or stays in its key, however slowly the worker reads."""
 
-from __future__ import annotations
-
 import select
 import socket
 

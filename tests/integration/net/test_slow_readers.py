@@ -1,7 +1,5 @@
 """A client that stops reading is closed at its output limit, whatever it listens to."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Ordinary requests are served without the GIL. Taking it locks a mutex, which a preloaded library sees."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

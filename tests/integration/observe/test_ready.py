@@ -1,7 +1,5 @@
 """GET /ready tells a load balancer whether the proxy port can serve clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from http.client import HTTPConnection

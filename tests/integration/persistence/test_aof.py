@@ -1,7 +1,5 @@
 """The append-only file of real processes: killed, out of space, switched, and exchanged with redis-server."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

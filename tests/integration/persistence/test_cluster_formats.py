@@ -1,7 +1,5 @@
 """Cluster files of earlier versions give the same answers: see tests/fixtures/formats."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

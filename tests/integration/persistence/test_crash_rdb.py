@@ -1,7 +1,5 @@
 """Whatever happens while a snapshot is written, the one before it is whole."""
 
-from __future__ import annotations
-
 import os
 import random
 import resource

@@ -1,7 +1,5 @@
 """A node without directives for persistence syncs its AOF. Redis's directives keep their meaning."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

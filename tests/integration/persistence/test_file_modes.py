@@ -1,7 +1,5 @@
 """Only the node's user can read the files that hold its data."""
 
-from __future__ import annotations
-
 import os
 
 from waiting import wait_until

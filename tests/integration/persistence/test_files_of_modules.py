@@ -1,7 +1,5 @@
 """Files that Redis and Valkey wrote with their modules load, and so do our own files of that data."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A node on a full disk keeps running, keeps nodes.conf current, and can be stopped."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A write through a module is replayed, or the node does not start."""
 
-from __future__ import annotations
-
 import signal
 
 MODULE = """

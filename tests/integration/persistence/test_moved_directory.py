@@ -1,7 +1,5 @@
 """As in Redis, a node's data files stay together when its directory is renamed."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 

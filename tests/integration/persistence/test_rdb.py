@@ -1,7 +1,5 @@
 """Snapshots of real processes: saved, loaded, exchanged with redis-server."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

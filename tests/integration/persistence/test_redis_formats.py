@@ -1,7 +1,5 @@
 """Nodes start from Redis's files and take its slots. The records are composed from descriptions."""
 
-from __future__ import annotations
-
 import pytest
 
 from composed import CHINESE, indexes, rdb, restoring

@@ -1,7 +1,5 @@
 """A snapshot gives way if there is no memory for what one request makes it preserve."""
 
-from __future__ import annotations
-
 import pytest
 
 from address_space import room_of

@@ -1,7 +1,5 @@
 """appendfsync always on real processes: what waits for a sync, what does not, and disks that fail."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

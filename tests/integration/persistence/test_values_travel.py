@@ -2,8 +2,6 @@
 MIGRATE and RESTORE, each way.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import struct

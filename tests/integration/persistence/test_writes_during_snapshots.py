@@ -1,7 +1,5 @@
 """Writes to large values on real connections, while rdb-key-save-delay holds a snapshot open."""
 
-from __future__ import annotations
-
 import random
 import socket
 from concurrent.futures import ThreadPoolExecutor

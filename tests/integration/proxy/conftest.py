@@ -1,7 +1,5 @@
 """Clusters in which each node has a proxy port of its own, so that a test can choose the node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Three shards in the default mode, with a proxy port for each node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

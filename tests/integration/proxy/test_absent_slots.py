@@ -1,7 +1,5 @@
 """A key changes while its slot is elsewhere. What its clients have left on the node must not outlast that."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Aggregations give the same results on a cluster as on a single node."""
 
-from __future__ import annotations
-
 import random
 import struct
 

@@ -1,7 +1,5 @@
 """A write to several shards runs on all or on none, wherever a node stops (node/proxy/commit)."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

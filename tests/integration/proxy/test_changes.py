@@ -1,7 +1,5 @@
 """What clients of a proxy port see while slots move and primaries are replaced."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A cluster client takes a proxy port for a cluster of one node, unless it detects the mode by itself."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -4,8 +4,6 @@ A transfer also appends its name to a list beside each account. So the lists giv
 SHOAL_KILLS and SHOAL_FAULTS set the numbers of faults.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import threading

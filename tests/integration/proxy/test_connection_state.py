@@ -1,7 +1,5 @@
 """Tracking, subscriptions and the other state of a connection: a proxy port against a single server."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Cursors survive clients that keep them in a double, and print that as Lua does, and changes of node."""
 
-from __future__ import annotations
-
 from itertools import cycle, islice
 
 import pytest

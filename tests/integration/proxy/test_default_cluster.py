@@ -1,7 +1,5 @@
 """redis-py on six nodes with the default settings, while a primary is cut off or dies."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """HIMPORT on a proxy port: the fieldsets stay at the client's node, and each request carries its fields."""
 
-from __future__ import annotations
-
 import pytest
 
 from waiting import wait_until

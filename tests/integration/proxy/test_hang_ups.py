@@ -1,7 +1,5 @@
 """The requests of a client that closes its connection without reading run, as on a single server."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import struct

@@ -1,7 +1,5 @@
 """Definitions of indexes reach every node of a cluster."""
 
-from __future__ import annotations
-
 import pytest
 from redis import Redis
 from redis.cluster import RedisCluster

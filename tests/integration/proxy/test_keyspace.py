@@ -1,7 +1,5 @@
 """DBSIZE, KEYS, RANDOMKEY and the flushes, while slots move or a shard is down."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

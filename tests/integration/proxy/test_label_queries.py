@@ -1,7 +1,5 @@
 """Time series in a cluster: any node answers for all shards, and rules move with their slot."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """A shard without slots may vanish, so it keeps its last ones while another shard needs its done marks."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A node that shuts down or leaves its cluster finishes forwarded requests and closes its proxy clients."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Each client has links of its own: their limits, their flow control, and their isolation from each other."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A proxy port with passwords, users and TLS, and how it is shared."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

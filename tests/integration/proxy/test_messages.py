@@ -1,7 +1,5 @@
 """Pub/sub, keyspace events and client-side caching on a proxy port."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Modules' commands on a proxy port answer in full or fail."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 from gossip.slots import key_slot

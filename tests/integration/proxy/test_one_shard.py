@@ -1,7 +1,5 @@
 """`cluster-one-shard`: requests that combine any keys get the replies of a single server, on every port."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path

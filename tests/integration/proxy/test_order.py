@@ -1,7 +1,5 @@
 """A connection's requests take effect in their order, whichever shards they concern."""
 
-from __future__ import annotations
-
 import random
 from concurrent.futures import ThreadPoolExecutor
 from itertools import product

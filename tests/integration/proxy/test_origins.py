@@ -1,7 +1,5 @@
 """Logs and MONITOR show the real client of a forwarded request."""
 
-from __future__ import annotations
-
 
 def address_of(client):
     return b"%b:%d" % (client.socket.getsockname()[0].encode(), client.socket.getsockname()[1])

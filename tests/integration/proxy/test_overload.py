@@ -1,7 +1,5 @@
 """With default timeouts, requests wait for a node that is overloaded or briefly out of touch."""
 
-from __future__ import annotations
-
 import select
 import socket
 

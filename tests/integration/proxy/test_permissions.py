@@ -1,7 +1,5 @@
 """A client needs only the permission for the command that it sends, whatever its links send for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.slots import key_slot

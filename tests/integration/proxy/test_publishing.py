@@ -1,7 +1,5 @@
 """PUBLISH on a proxy port: its count, and the order of messages through different nodes."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

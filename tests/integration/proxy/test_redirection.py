@@ -1,7 +1,5 @@
 """CLIENT TRACKING REDIRECT on a proxy port, with the two connections on any nodes."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

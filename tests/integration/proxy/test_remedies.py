@@ -1,7 +1,5 @@
 """A refusal that only a cluster has begins with Redis's words, and names a way out that works."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -1,7 +1,5 @@
 """rename-command also applies to the requests that a node composes for its links."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.slots import key_slot

@@ -1,7 +1,5 @@
 """A job reaches its worker through a node that has no memory for it, however slowly the worker reads."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """A proxy port looks like a single server while the cluster is healthy."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

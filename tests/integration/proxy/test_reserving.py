@@ -1,7 +1,5 @@
 """All owners are asked for their reservations at once, and a read is answered as it is reserved."""
 
-from __future__ import annotations
-
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """One SCAN on a proxy port goes on through the shards until COUNT is used up."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -1,7 +1,5 @@
 """Scripts and functions on a proxy port."""
 
-from __future__ import annotations
-
 import re
 from hashlib import sha1
 from itertools import count

@@ -1,7 +1,5 @@
 """A search of a cluster counts every document exactly once, or says that it cannot."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

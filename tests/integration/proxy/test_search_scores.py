@@ -1,7 +1,5 @@
 """Rows, order and scores in a cluster are those of a single node."""
 
-from __future__ import annotations
-
 import random
 import select
 import struct

@@ -1,7 +1,5 @@
 """The clients, statistics, logs and directives of a proxy port are those of one server."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A node that cannot serve leaves the proxy port that it shares."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack, suppress
 

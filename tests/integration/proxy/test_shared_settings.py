@@ -1,7 +1,5 @@
 """Users and directives belong to the whole cluster."""
 
-from __future__ import annotations
-
 import stat
 
 import pytest

@@ -1,7 +1,5 @@
 """A proxy port that fetches more replies than fit disconnects clients. It replaces no reply."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """A key that moves during KEYS, DBSIZE or a flush does so before the request or after it, on both nodes."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

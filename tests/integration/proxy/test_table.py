@@ -1,7 +1,5 @@
 """Every command without keys gives a single server's reply on a proxy port, or an error with a remedy."""
 
-from __future__ import annotations
-
 import shlex
 from hashlib import sha1
 

@@ -1,7 +1,5 @@
 """A transaction may span shards, and no client sees half of it."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """WAIT and WAITAOF on a proxy port never confirm a write that was lost."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """Servers of either make, a link that can be cut, and a workload of every type, for tests of replication."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """A backup's link is not taken for an older server, which would get no producer IDs of streams."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Who comes back: replicas and primaries that restart from their files, replicas that were too slow."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """min-replicas-to-acknowledge: a write is answered when replicas have it, and errors say what was made."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

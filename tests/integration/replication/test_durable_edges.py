@@ -1,7 +1,5 @@
 """A durable node at its start, in a long script, in the debugger, and without its data."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A primary that is restarted without its data: its replicas have them."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 

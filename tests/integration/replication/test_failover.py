@@ -1,7 +1,5 @@
 """FAILOVER between processes of either make: roles change, and nothing that was acknowledged is lost."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A replica that cannot save: it may not refuse what its primary has written."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """During planned work, writes wait for missing replicas: but not for ever, and never unconfirmed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """The lease for reads comes from the replica's acknowledgements, or else from the voters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

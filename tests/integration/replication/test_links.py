@@ -1,7 +1,5 @@
 """A link that is cut and healed at random, under writes of every type: the same data in the end."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

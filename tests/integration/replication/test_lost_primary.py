@@ -1,7 +1,5 @@
 """A primary that is restarted without its data: its replica does not copy that."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

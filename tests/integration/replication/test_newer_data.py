@@ -1,7 +1,5 @@
 """Neither a restarted primary nor a stale replica overwrites newer data."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

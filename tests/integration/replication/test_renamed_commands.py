@@ -1,7 +1,5 @@
 """rename-command is for clients: a replica carries out what its primary sends, whatever the names here."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Replication between real processes: this node, and redis-server, in every pairing."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """No reply enters a replication stream: a replica whose request has one loses its link."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import hiredis

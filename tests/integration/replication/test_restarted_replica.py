@@ -1,7 +1,5 @@
 """A replica is started again while its primary is dead. It takes over if it has all that was confirmed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

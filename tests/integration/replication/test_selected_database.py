@@ -1,7 +1,5 @@
 """A partial resync continues in the database that the stream had selected."""
 
-from __future__ import annotations
-
 import redis
 
 from shoal.testing import Node

@@ -1,7 +1,5 @@
 """Durable shards with a record, on real processes: faults that must lose no write, and stop none."""
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

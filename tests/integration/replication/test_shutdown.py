@@ -2,8 +2,6 @@
 if they took over.
 """
 
-from __future__ import annotations
-
 import signal
 import socket
 from typing import Any

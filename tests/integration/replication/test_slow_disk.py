@@ -3,8 +3,6 @@
 Each test kills both nodes while an fsync is in progress, starts them again apart, and counts.
 """
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Callable
 from typing import Any

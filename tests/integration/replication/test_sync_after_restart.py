@@ -1,7 +1,5 @@
 """A replica need not hold two copies to see that its restarted primary still has the data."""
 
-from __future__ import annotations
-
 import redis
 
 from held_snapshots import HELD_US

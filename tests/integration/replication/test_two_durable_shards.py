@@ -1,7 +1,5 @@
 """Two durable shards: requests, timers and snapshots that reach a slot without naming its keys."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A replica whose primary is newer, or otherwise configured: it stops where it cannot follow, and says so."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

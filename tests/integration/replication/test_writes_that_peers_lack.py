@@ -4,8 +4,6 @@ These servers skip a command that they do not know. So each such write is either
 they know, or fails the migration.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

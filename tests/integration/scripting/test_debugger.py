@@ -1,7 +1,5 @@
 """SCRIPT DEBUG, as redis-cli --ldb uses it."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """While a script runs for long: the cluster goes on to count on its node, and a signal is heard."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Defining indexes on a node outside a cluster."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """An index takes memory for its documents, and little besides, also while it scans the keys."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -1,7 +1,5 @@
 """FT.SEARCH through a client: what the model of test_search_model.py does not cover."""
 
-from __future__ import annotations
-
 import json
 import struct
 from typing import Any

@@ -1,7 +1,5 @@
 """What Valkey's clients expect of search, and the figures of FT.INFO."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Definitions of search survive snapshots, the AOF and a full sync."""
 
-from __future__ import annotations
-
 import random
 import re
 

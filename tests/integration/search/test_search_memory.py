@@ -1,7 +1,5 @@
 """A query stays within its memory budget, and neither it nor its reply evicts a key."""
 
-from __future__ import annotations
-
 import re
 import resource
 import socket

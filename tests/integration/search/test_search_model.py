@@ -1,7 +1,5 @@
 """After random writes, random queries give what the brute-force model of `search_model` gives."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

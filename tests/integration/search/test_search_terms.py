@@ -1,7 +1,5 @@
 """FT.EXPLAIN, FT.SPELLCHECK, FT.TAGVALS, highlighting and shapes, through a client."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

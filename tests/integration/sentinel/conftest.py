@@ -1,7 +1,5 @@
 """One primary, replicas and sentinels as real processes, ours and redis-server's in any mixture."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from collections.abc import Callable, Iterator

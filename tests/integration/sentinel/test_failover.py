@@ -1,7 +1,5 @@
 """Sentinels as processes: a primary dies, and clients of redis-py go on."""
 
-from __future__ import annotations
-
 import redis
 
 NAME = "mymaster"

@@ -1,7 +1,5 @@
 """One quorum of sentinels of both kinds: they find each other, vote for each other, and either leads."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

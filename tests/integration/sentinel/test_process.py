@@ -1,7 +1,5 @@
 """A sentinel as a process: its file, its start and its end, and files that are wrong."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Sentinels in a network of their own, where 192.0.2.1 stands for another host."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

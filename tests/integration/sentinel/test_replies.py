@@ -3,8 +3,6 @@
 Ids, ages and ports of the two differ; `_alike` leaves them out. Where replies differ on purpose, it is said.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Passwords, renamed commands, TLS, host names and scripts."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

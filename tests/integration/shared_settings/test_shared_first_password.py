@@ -1,7 +1,5 @@
 """A node that missed the cluster's first password could not prove itself, and would stay open."""
 
-from __future__ import annotations
-
 import pytest
 
 from shoal import testing

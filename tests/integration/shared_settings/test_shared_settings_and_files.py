@@ -1,7 +1,5 @@
 """An edit of a node's own files overrides the cluster's user or directive."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from shoal import testing

@@ -1,7 +1,5 @@
 """Users belong to the cluster by every route. A directive does too, unless it is set on a node's own port."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A promoted replica completes its primary's interrupted take-over, and never repeats a finished one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -2,8 +2,6 @@
 or the target's shard would split.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.slots import key_slot

@@ -1,7 +1,5 @@
 """The target of an atomic migration applies its source's commands as a replica applies its primary's."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

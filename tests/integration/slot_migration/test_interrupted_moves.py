@@ -4,8 +4,6 @@ Its shard is cut off on the bus and replaces its primary by force, twice, so tha
 else has heard of. Then the new owner gets the slot, and nodes are killed and started again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Work on all key names of a slot neither ends a node nor evicts keys."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

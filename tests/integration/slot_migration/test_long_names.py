@@ -1,7 +1,5 @@
 """A long key name is checked once, when it is created. Moves and replays survive long changes."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Atomic slot migration between real processes: what moves, who sees what when, and what a death leaves."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

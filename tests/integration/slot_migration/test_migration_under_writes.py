@@ -1,7 +1,5 @@
 """Atomic slot migration while clients write to the slot as fast as they can."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Atomic slot migration between Shoal and Redis 8.8, in both directions, and what fails on the way."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import partial

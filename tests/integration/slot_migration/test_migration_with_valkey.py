@@ -1,7 +1,5 @@
 """Atomic slot migration between a node of Shoal and Valkey 9.1, in both directions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A primary imports slots, and its replicas and append-only file have to keep up."""
 
-from __future__ import annotations
-
 import resource
 import socket
 from collections.abc import Callable, Iterator

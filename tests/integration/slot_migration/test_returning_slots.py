@@ -1,7 +1,5 @@
 """What a slot leaves behind on a node must not count when it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

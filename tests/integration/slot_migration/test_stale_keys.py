@@ -1,7 +1,5 @@
 """Keys that were deleted after their slot moved stay deleted, whichever node had an old copy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """TLS for clients, replication and the bus, with real processes: redis-py, redis-cli and redis-server 7.0."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Input that OpenSSL has buffered is served, although the socket no longer reports it."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import suppress

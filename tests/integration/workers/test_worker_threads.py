@@ -1,7 +1,5 @@
 """Clients that worker threads serve notice nothing of it, in whatever state they are."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -3,8 +3,6 @@
 `make sanitize` also runs these tests under ThreadSanitizer.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 

@@ -1,7 +1,5 @@
 """aclfile and `user` lines: taken whole or not at all, with the numbers of wrong lines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

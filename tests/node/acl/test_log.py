@@ -1,7 +1,5 @@
 """The log of denials: newest first, those that are alike counted together."""
 
-from __future__ import annotations
-
 from node.acl.log import AclLog, DenialContext
 from node.acl.selector import DenialReason
 

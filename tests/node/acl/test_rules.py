@@ -1,7 +1,5 @@
 """Rules → users; the texts of errors are compared with redis-server's in tests/compat/test_acl.py."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What a request uses; compared with redis-server's judgement in tests/compat/test_acl.py."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A node in a container with a memory limit: maxmemory as a percentage, and the warning without one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Nodes that one process starts: node.app.forkserver, as `python -m node forkserver`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """What a part needs of another must be handed over: no public callback of a built node does its default."""
 
-from __future__ import annotations
-
 import gc
 import re
 import sys

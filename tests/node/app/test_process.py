@@ -1,7 +1,5 @@
 """Descriptors for clients, the service manager's socket."""
 
-from __future__ import annotations
-
 import resource
 import socket
 

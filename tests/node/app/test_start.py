@@ -1,7 +1,5 @@
 """A node that starts with data: nobody sees them before all are there."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

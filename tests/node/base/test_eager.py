@@ -1,7 +1,5 @@
 """Coroutines that begin without a task of trio."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Faults on purpose: who is cut off, for how long, and who is notified."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

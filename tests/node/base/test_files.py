@@ -1,7 +1,5 @@
 """node.base.files"""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

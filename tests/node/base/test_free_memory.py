@@ -1,7 +1,5 @@
 """The memory that is left, on the machine and in a container."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The HTTP server, over real connections."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 
 import h11

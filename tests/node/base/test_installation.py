@@ -1,7 +1,5 @@
 """A node whose compiled modules are not all there, or of another Python, says so in one line."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Processes that end as fast as they may, and as others do for all that can be seen."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`worker-threads auto` follows the affinity mask and the quotas of cgroups."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Text as people save it is the same text; what is none is named by its line."""
 
-from __future__ import annotations
-
 import codecs
 
 import pytest

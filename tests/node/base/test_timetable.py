@@ -1,7 +1,5 @@
 """The timetable: callbacks come in the order of their times, and whoever sleeps is woken in time."""
 
-from __future__ import annotations
-
 import math
 import random
 

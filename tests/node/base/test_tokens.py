@@ -1,7 +1,5 @@
 """Arguments and quotes of redis.conf lines."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

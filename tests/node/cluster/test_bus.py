@@ -1,7 +1,5 @@
 """The links of the cluster bus, when sockets are slow or scarce."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Replies about the topology are built once, and again when it changes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock

@@ -1,8 +1,6 @@
 """Which way to other nodes a client is told: cluster-preferred-endpoint-type, cluster-inside-networks, and
 the addresses that nodes announce for clients."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.member import Member

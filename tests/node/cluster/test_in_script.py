@@ -1,7 +1,5 @@
 """What the cluster wants of the data while a script runs waits for the script's end; all else does not."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Votes in nodes.conf."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """Rounds and greetings repeat a note for as long as its receiver may still answer."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Room for lines that a killed process must not lose."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

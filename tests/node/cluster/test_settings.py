@@ -1,7 +1,5 @@
 """Directives as the gossip core gets them."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.app.node import Node

@@ -1,7 +1,5 @@
 """What CLUSTER SLOTS and CLUSTER SHARDS say of nodes that are not well, or not ready."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

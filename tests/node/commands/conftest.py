@@ -1,7 +1,5 @@
 """What the tests of commands look at beside replies."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

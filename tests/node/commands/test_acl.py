@@ -1,7 +1,5 @@
 """Users at work: what sessions may do, and how changes of users reach them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Bitmap commands: what they record and propagate, and that long strings are changed in place."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from node.dataset.changes import EventClass

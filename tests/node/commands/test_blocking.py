@@ -1,7 +1,5 @@
 """Blocking commands of lists and sorted sets: what wakes them, what they do then, what is propagated."""
 
-from __future__ import annotations
-
 import pytest
 
 from propagated import on_propagated

@@ -1,7 +1,5 @@
 """CLIENT CAPA redirect: a replica outside of clusters sends clients that can follow to its primary."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.base.state import StateFlag

@@ -1,7 +1,5 @@
 """CLIENT; its errors are compared with redis-server in tests/compat/test_server.py."""
 
-from __future__ import annotations
-
 import pytest
 
 from full_syncs import finish_syncs

@@ -1,7 +1,5 @@
 """The options of CLIENT LIST and CLIENT KILL. Which clients fit was recorded from Valkey 9.1."""
 
-from __future__ import annotations
-
 import re
 from types import SimpleNamespace
 

@@ -3,8 +3,6 @@
 What the table says of each command is held against a real server's in tests/node/registry/test_reference.py.
 """
 
-from __future__ import annotations
-
 import hiredis
 import pytest
 import redis

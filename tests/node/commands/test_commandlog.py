@@ -1,7 +1,5 @@
 """SLOWLOG and COMMANDLOG. What entries of the slow log look like was recorded from redis-server 7.0.15."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """CONFIG as a client meets it; config/test_config.py compares texts with redis-server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """PING, SELECT, AUTH, HELLO, RESET, QUIT; their errors are compared with redis-server in tests/compat."""
 
-from __future__ import annotations
-
 import pytest
 
 _NOAUTH = "NOAUTH Authentication required."

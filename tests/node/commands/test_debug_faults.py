@@ -1,7 +1,5 @@
 """DEBUG FAULT: its forms, its refusals, and where a fault reaches."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.config import table as directives

@@ -1,7 +1,5 @@
 """The forms of DEBUG for test suites: what redis-server 7.0 answers, and that switches switch something."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.messages import Publish

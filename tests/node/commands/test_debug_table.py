@@ -1,7 +1,5 @@
 """DEBUG's table of subcommands: HELP lists each, and what fits none of them is refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.commands.debug import SUBCOMMANDS

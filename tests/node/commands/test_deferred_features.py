@@ -1,7 +1,5 @@
 """What docs/compatibility.md lists as waiting for its formats is refused, and stores nothing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

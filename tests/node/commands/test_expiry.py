@@ -1,7 +1,5 @@
 """Times to live, by a clock that only the test moves."""
 
-from __future__ import annotations
-
 import pytest
 
 from propagated import on_propagated

@@ -1,7 +1,5 @@
 """FUNCTION and FCALL on a node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

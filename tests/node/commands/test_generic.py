@@ -1,7 +1,5 @@
 """The group generic. Replies, option by option, are compared with redis-server in tests/compat."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.config.table import ENABLE_DEBUG_COMMAND

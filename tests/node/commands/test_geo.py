@@ -1,7 +1,5 @@
 """Geo commands: what they record and propagate."""
 
-from __future__ import annotations
-
 import random
 import time
 

@@ -1,7 +1,5 @@
 """What clients send first is answered and counted alike, whether or not it is pipelined."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

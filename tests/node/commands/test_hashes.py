@@ -1,7 +1,5 @@
 """The group hash. Replies, option by option, are compared with redis-server in tests/compat."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

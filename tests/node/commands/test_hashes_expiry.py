@@ -1,7 +1,5 @@
 """Times to live of hashes' fields. Source: the pages of these commands, and t_hash.c of Redis 7.4."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

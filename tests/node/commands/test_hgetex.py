@@ -2,8 +2,6 @@
 other servers in tests/node/engine/hashes.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from node.dataset.changes import EventClass

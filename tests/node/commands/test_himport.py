@@ -1,7 +1,5 @@
 """HIMPORT, which no peer has yet. tests/integration/proxy/test_fieldsets.py has it on a proxy port."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

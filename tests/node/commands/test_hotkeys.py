@@ -1,7 +1,5 @@
 """HOTKEYS. The fields of GET are compared with Redis 8.8 as it is running."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -1,7 +1,5 @@
 """HSETEX, which the newest servers say to their replicas. Its replies are those of Redis 8.8."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.dataset.changes import EventClass

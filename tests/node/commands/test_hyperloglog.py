@@ -1,7 +1,5 @@
 """HyperLogLog commands: what they record and propagate, and what they leave alone."""
 
-from __future__ import annotations
-
 from node.dataset.changes import EventClass
 
 STRING = EventClass.STRING

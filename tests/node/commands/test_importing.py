@@ -1,7 +1,5 @@
 """import-mode and CLIENT IMPORT-SOURCE: what Valkey 9.1 does was recorded from it."""
 
-from __future__ import annotations
-
 import pytest
 
 OOM = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n"

@@ -1,7 +1,5 @@
 """INFO: sections, their choice, and that what it reports is true."""
 
-from __future__ import annotations
-
 import gc
 import os
 from pathlib import Path

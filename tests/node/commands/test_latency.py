@@ -1,7 +1,5 @@
 """LATENCY: spikes, and the distribution of commands' times."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

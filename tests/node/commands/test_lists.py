@@ -2,8 +2,6 @@
 compared with redis-server 7.0 in tests/compat.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from node.dataset.changes import EventClass

@@ -1,7 +1,5 @@
 """MEMORY: estimates of keys, and where the server's memory goes."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """MONITOR. Order and form were recorded from redis-server 7.0.15."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """SAVE, BGSAVE, LASTSAVE; what a node refuses while it loads or cannot save; DEBUG DIGEST."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What is propagated for a command, against the AOF of redis-server."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """SUBSCRIBE, PUBLISH and their kin: what the differential test does not see."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.slots import key_slot

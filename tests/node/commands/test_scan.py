@@ -1,7 +1,5 @@
 """SCAN, KEYS and RANDOMKEY."""
 
-from __future__ import annotations
-
 import fnmatch
 
 import hiredis

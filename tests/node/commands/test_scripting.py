@@ -1,7 +1,5 @@
 """EVAL and its kin on a node: what scripts may do, what they are told, and what others see."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

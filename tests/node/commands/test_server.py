@@ -1,7 +1,5 @@
 """Databases as a whole, TIME, LOLWUT, DEBUG, SHUTDOWN; their errors are compared in tests/compat."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """SORT and SORT_RO. Replies, option by option, are compared with redis-server in tests/compat."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.app.node import Node

@@ -1,7 +1,5 @@
 """CLIENT TRACKING and its neighbours: what tests/compat/test_tracking.py does not compare with Redis 7.0."""
 
-from __future__ import annotations
-
 from itertools import count
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """MULTI, EXEC, DISCARD, WATCH, UNWATCH and RESET: replies, what is propagated, what touches a watch."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.slots import key_slot

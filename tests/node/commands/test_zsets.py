@@ -2,8 +2,6 @@
 are compared with redis-server 7.0 in tests/compat.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

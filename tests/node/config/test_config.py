@@ -1,7 +1,5 @@
 """CONFIG GET and CONFIG SET: texts as redis-server has them, all or nothing, hooks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

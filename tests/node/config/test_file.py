@@ -1,7 +1,5 @@
 """The start: redis.conf, the command line in redis-server's style, and reports that name the line."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

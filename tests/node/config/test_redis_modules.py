@@ -1,7 +1,5 @@
 """The configuration of Redis's modules. The lines are composed from its documentation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

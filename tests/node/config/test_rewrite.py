@@ -1,7 +1,5 @@
 """CONFIG REWRITE keeps what people wrote, and the file it writes means the running configuration."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The table of directives against what two real servers reported (tests/node/config/data)."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

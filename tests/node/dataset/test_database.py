@@ -1,7 +1,5 @@
 """Databases: partitions, counts, expiry times, expiry by role."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands on streams for replicas that are older than these."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.dataset.downgrade import encoded_for_older, known_to_older

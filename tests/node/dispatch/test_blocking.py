@@ -1,7 +1,5 @@
 """Clients that block on keys: order, costs, forgetting."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.resp.encode import command

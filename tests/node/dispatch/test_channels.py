@@ -1,7 +1,5 @@
 """PUBLISH and SPUBLISH: what publishers and subscribers get, and how publishers share a turn."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

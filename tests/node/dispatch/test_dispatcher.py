@@ -1,7 +1,5 @@
 """Requests that come alone and those that come together are served alike."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.app.node import Node

@@ -1,7 +1,5 @@
 """Tracking clients get the same invalidations, whether or not requests are pipelined."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable

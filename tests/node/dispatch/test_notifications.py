@@ -1,7 +1,5 @@
 """Keyspace notifications: when they are looked at, expiry, and who else hears of a change."""
 
-from __future__ import annotations
-
 import pytest
 
 from propagated import on_propagated

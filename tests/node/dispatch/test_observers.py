@@ -1,7 +1,5 @@
 """Repeated short commands of a pipeline are timed together, in runs."""
 
-from __future__ import annotations
-
 from node.resp.encode import command
 
 

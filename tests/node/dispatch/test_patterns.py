@@ -1,7 +1,5 @@
 """The index of patterns finds what testing each would find."""
 
-from __future__ import annotations
-
 import random
 import timeit
 from functools import partial

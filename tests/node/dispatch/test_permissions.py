@@ -1,7 +1,5 @@
 """A restricted user may do exactly what the ACL rules say."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The same bytes get the same replies, however they arrive."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A write reaches exactly the indexes with a prefix of its key."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 from typing import Any

@@ -1,7 +1,5 @@
 """Changes are propagated to replicas and the AOF in order, however the requests arrive."""
 
-from __future__ import annotations
-
 import random
 from itertools import accumulate
 from typing import Any

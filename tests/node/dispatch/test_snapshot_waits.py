@@ -1,7 +1,5 @@
 """Writes that wait for a snapshot. The tests take its steps themselves."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """The table of keys that clients hold, beside a plain model of it."""
 
-from __future__ import annotations
-
 import random
 
 from node.dispatch.invalidation import Invalidation

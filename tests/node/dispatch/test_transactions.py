@@ -1,7 +1,5 @@
 """Transactions that arrive whole do what they do request by request."""
 
-from __future__ import annotations
-
 import random
 import re
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Clients that block on keys: what they get, and what is propagated and counted."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.resp.encode import command

@@ -1,7 +1,5 @@
 """Handlers run without the GIL. The compiler checks a `nogil` function, unless it takes the GIL itself."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What all handlers of the engine share."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

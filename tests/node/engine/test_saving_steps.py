@@ -1,7 +1,5 @@
 """A big value of any type is saved in bounded steps, which add up to its DUMP payload."""
 
-from __future__ import annotations
-
 import json
 import random
 

@@ -1,7 +1,5 @@
 """Walks over a table (HSCAN, ZSCAN) find all that is there the whole time, however it changes meanwhile."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """Small collections are stored inside their records: commands of their type and generic ones work on them."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """SORT against Python's `sorted`, on collections of every size."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Parts are packed and unpacked in steps."""
 
-from __future__ import annotations
-
 import msgpack
 import pytest
 

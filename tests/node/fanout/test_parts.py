@@ -1,7 +1,5 @@
 """A part takes its time only while no key can come or go."""
 
-from __future__ import annotations
-
 import math
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The manifest is Redis's, and each of its steps leaves one that can be loaded."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

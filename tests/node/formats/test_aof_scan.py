@@ -1,7 +1,5 @@
 """The bytes of an AOF: every command with its offset, and damage where it is."""
 
-from __future__ import annotations
-
 import random
 
 import hiredis

@@ -1,7 +1,5 @@
 """Background work."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator
 from types import SimpleNamespace

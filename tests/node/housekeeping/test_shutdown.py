@@ -1,7 +1,5 @@
 """The end of a node: waiting for replicas, giving up, being forced."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

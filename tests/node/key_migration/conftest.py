@@ -1,7 +1,5 @@
 """A server that keys are moved to, played by hand."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Payloads made and read in slices are those made and read at once, in steps that are small."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """RESTORE of a big payload: made in slices, then run as if it had come only then."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """MIGRATE, with the target played by hand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

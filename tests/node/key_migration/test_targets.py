@@ -1,7 +1,5 @@
 """Connections to targets, over real sockets."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

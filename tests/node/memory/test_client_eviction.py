@@ -1,7 +1,5 @@
 """maxmemory-clients: the client that makes the server keep most is closed, and no other."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.memory.client_eviction import ClientEviction

@@ -1,7 +1,5 @@
 """When defragmentation asks the system for the resident size. tests/integration has what it recovers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

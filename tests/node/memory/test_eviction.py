@@ -1,7 +1,5 @@
 """maxmemory at work: what is evicted, who is refused, who is notified."""
 
-from __future__ import annotations
-
 import functools
 import itertools
 

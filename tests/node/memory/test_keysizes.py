@@ -1,7 +1,5 @@
 """INFO keysizes: how many keys are how big, counted when it is asked for."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A value's size does not depend on how it was built, and reading it adds nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 

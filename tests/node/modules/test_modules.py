@@ -1,7 +1,5 @@
 """MODULE LOAD and what follows: commands come whole or not at all, serve like any other, and go."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable

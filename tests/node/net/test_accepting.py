@@ -1,7 +1,5 @@
 """Accepting connections: what a new client starts with, and what a closed one leaves behind."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Connections of a node whose event loop the test turns: what a socket pair can show."""
 
-from __future__ import annotations
-
 import errno
 import gc
 import os

@@ -1,7 +1,5 @@
 """Whoever waits beside trio must know of all that it has to do."""
 
-from __future__ import annotations
-
 import select
 
 import trio

@@ -1,7 +1,5 @@
 """The unix socket: whose file may be replaced. What a connection is like when it has been accepted."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Long arguments are stored as they were sent, in whatever pieces they arrive."""
 
-from __future__ import annotations
-
 import random
 from itertools import pairwise
 from typing import Any

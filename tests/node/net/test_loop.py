@@ -1,7 +1,5 @@
 """The event loop: how long a turn takes, and in which order sockets are served."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

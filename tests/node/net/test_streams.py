@@ -1,7 +1,5 @@
 """The frames of a trunk, as the accepting node sees them."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """What stands behind the TLS port before there is a session."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

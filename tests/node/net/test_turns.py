@@ -1,7 +1,5 @@
 """Turns of the event loop: what ends them, and that no client is forgotten."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Callable

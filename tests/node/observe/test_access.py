@@ -1,7 +1,5 @@
 """Idle times and frequencies: observed only where they are needed, and true as far as they go."""
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.slots import key_slot

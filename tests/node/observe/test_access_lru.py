@@ -1,7 +1,5 @@
 """Access times and frequencies of keys are recorded the same, whether or not requests are pipelined."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The buffers of a few clients are added up on request, those of many by the cron."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

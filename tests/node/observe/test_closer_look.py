@@ -1,7 +1,5 @@
 """Large requests and replies are logged, and HOTKEYS charges each key its cost."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.resp.encode import command

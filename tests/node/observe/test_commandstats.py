@@ -1,7 +1,5 @@
 """Times of commands: exact sums, runs of the same command, and how times become figures."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

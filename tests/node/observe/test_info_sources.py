@@ -1,7 +1,5 @@
 """The sources of INFO's values, and the text that is kept between two requests."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """What a node reports about itself is current, also in the middle of a pipeline."""
 
-from __future__ import annotations
-
 import random
 import re
 from typing import Any

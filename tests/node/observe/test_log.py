@@ -1,7 +1,5 @@
 """Log lines have Redis's form, levels count, and a log file can be rotated by renaming it."""
 
-from __future__ import annotations
-
 import calendar
 import os
 import re

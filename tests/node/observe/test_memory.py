@@ -1,7 +1,5 @@
 """used_memory is what the allocators have handed out: it follows what is made and what is freed."""
 
-from __future__ import annotations
-
 import gc
 import subprocess
 import sys

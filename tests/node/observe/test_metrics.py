@@ -1,7 +1,5 @@
 """Metrics: what is exported is what INFO reports, under the names dashboards expect, over HTTP."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Passwords are in no request that others see."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Rates."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.observe import stats

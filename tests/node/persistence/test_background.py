@@ -1,7 +1,5 @@
 """A background snapshot has the data of its start, and bounded buffers."""
 
-from __future__ import annotations
-
 import random
 import threading
 from contextlib import closing

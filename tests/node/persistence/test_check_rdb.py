@@ -1,7 +1,5 @@
 """check-rdb reports what is in a file, and where it is damaged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Saves and rewrites in a node: a slow or stuck disk, cancellation, and data that is dropped meanwhile."""
 
-from __future__ import annotations
-
 import os
 import random
 import socket

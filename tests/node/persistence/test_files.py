@@ -1,7 +1,5 @@
 """A file is whole under its name or not there; a name has one owner."""
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """While data are loaded clients wait, and INFO reports how far it is."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Files into databases: everything of the file, or a clear refusal."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from pathlib import Path

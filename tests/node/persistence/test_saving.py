@@ -1,7 +1,5 @@
 """Saving: what is saved when, and that nothing is lost when it fails."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

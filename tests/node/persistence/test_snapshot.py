@@ -1,7 +1,5 @@
 """Snapshots show the data of one moment, at once or in the background."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """A spill file returns all that was written, or fails."""
 
-from __future__ import annotations
-
 import os
 import random
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A spool returns its bytes in order, wherever they have waited."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The cluster's counters."""
 
-from __future__ import annotations
-
 from node.proxy.shared_counters import ENDED_MAX, SharedCounters
 
 

@@ -1,7 +1,5 @@
 """Numbers in arguments are read as Redis reads them, which is C's way and not Python's."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

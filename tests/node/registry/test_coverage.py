@@ -1,7 +1,5 @@
 """No command of the reference is missing, and no data command is without a test."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

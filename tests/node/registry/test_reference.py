@@ -1,7 +1,5 @@
 """The table of commands against that of the newest servers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The routes that commands declare for the proxy port."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

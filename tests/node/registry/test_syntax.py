@@ -1,7 +1,5 @@
 """The notation for arguments, and that every command has its line in it."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.commands import load_all

@@ -1,7 +1,5 @@
 """A replica played by hand, and a primary played by hand."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A replica that meets a command of its primary which it cannot apply."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The backlog holds the last bytes of the stream, by offset."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

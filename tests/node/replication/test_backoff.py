@@ -1,7 +1,5 @@
 """How long a replica waits before it turns to its primary again."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.replication.backoff import REFUSED_S, UNREACHABLE_S, ReconnectBackoff

@@ -1,7 +1,5 @@
 """node.replication.confirmation: when a held reply leaves, and when it becomes an error."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """When a replica takes a primary for one that has lost its data."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

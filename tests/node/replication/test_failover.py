@@ -1,7 +1,5 @@
 """FAILOVER on the side of the primary that gives way, up to where it follows its replica."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a replica makes of its primary's stream, and of orders: the primary is played by hand."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """How a replica gets its data: a primary played by hand sends them, over streams in memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

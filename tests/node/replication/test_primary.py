@@ -1,7 +1,5 @@
 """What replicas get from a node: snapshot, stream, continuation; and what the node makes of their answers."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import Any

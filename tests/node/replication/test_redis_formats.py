@@ -1,7 +1,5 @@
 """Snapshots and streams of Redis with its modules. They are composed from descriptions: see `composed`."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """node.replication.reply_queue: the commit rule of a shard's record, and the replies that it holds."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The buffer that replicas share, and its spill to disk during a full sync."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

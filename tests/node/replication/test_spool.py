@@ -1,7 +1,5 @@
 """A snapshot on disk is looked over before anything is given up for it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

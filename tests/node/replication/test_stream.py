@@ -1,7 +1,5 @@
 """The stream: names of histories, offsets, and the database that commands are for."""
 
-from __future__ import annotations
-
 from node.replication.stream import NO_REPLID, Stream
 
 SELECT_0 = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"

@@ -1,7 +1,5 @@
 """When a replica's snapshot starts, how it is framed, and how it fails."""
 
-from __future__ import annotations
-
 import random
 import threading
 from pathlib import Path

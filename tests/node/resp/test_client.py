@@ -1,7 +1,5 @@
 """node.resp.client and node.resp.stream, against a scripted server and a real one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The request parser: its result is the same, whatever the bytes and however they are cut."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """The buffered stream over TLS."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The script debugger's child process."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable

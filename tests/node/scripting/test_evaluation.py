@@ -1,7 +1,5 @@
 """Scripts and functions do the same, however their requests arrive and whether or not they ran before."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import Any

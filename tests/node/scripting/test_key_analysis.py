@@ -1,7 +1,5 @@
 """Which scripts are known to touch only their declared keys. A wrong yes would break their atomicity."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.scripting.key_analysis import keeps_to_declared_keys, may_use_result

@@ -1,7 +1,5 @@
 """Libraries of functions: however many there are, one more is as much work."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a hostile script tries: to reach the host, to leave something behind, to take the node down."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import hiredis

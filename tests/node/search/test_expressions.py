@@ -1,7 +1,5 @@
 """The language of APPLY and FILTER."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """Replies equal those that Redis with its search module gave, in RESP2 and RESP3."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A sentinel's links to the servers that it monitors."""
 
-from __future__ import annotations
-
 import errno
 from unittest.mock import Mock
 

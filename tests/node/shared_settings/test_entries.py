@@ -1,7 +1,5 @@
 """Histories of changes, crashes and partitions among nodes whose clocks disagree."""
 
-from __future__ import annotations
-
 import json
 from itertools import count, permutations
 from random import Random

@@ -1,7 +1,5 @@
 """A disk without threads for exports: a mock clock would jump ahead while a thread works."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """A client's connection as a migration's link."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A slot's keys in several databases move with it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The source's states, against a target that says what the test wants it to say."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any

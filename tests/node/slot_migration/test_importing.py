@@ -1,7 +1,5 @@
 """The target's states: which message leads where, and what is answered."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The parts of a migration that need no peer: what holds requests, what feeds, what is staged and deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any

@@ -2,8 +2,6 @@
 generateSyncSlotsEstablishCommand, sendSyncSlotsMessage, propagateSyncSlotsFinish.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from gossip.slots import SlotSet

@@ -1,7 +1,5 @@
 """The source's side when the target fetches the slots as Redis 8 does; the test plays the target."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """The target in Redis's way, and a source that is not well. All else is tested with a running Redis."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

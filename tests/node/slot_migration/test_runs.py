@@ -1,7 +1,5 @@
 """Changes to migrating slots are fed alike, whether they come in runs or one by one."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """When writers wait for a target, and for how long. The clock is the test's."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Configurations of nodes with TLS."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Certificates in files, compared with what the ssl module says; names that log a client in."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

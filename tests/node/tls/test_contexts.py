@@ -1,7 +1,5 @@
 """node.tls.contexts: directives → contexts, and what is refused."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """TLS clients are served, whether OpenSSL is called directly or through the ssl module."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """node.tls.socket against OpenSSL's other end, over a socket pair."""
 
-from __future__ import annotations
-
 import os
 import select
 import socket

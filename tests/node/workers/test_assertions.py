@@ -1,7 +1,5 @@
 """The lock assertions are live in sanitized builds, so that a green `make sanitize` means something."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each program gets a host and a port, increments a key of every shard, and prints the address that it uses.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 test_installation.py runs this file like scenarios.py.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 test_installation.py runs this file like scenarios.py.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -3,8 +3,6 @@
 test_installation.py runs this file like scenarios.py.
 """
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import struct

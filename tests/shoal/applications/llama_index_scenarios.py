@@ -1,7 +1,5 @@
 """LlamaIndex's vector store does its usual jobs unmodified. It needs an older RedisVL and redis-py."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ This folder is a user's project: test_installation.py copies it, installs the wh
 runs this file with pytest.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What the scenarios of search libraries share: documents, embeddings, and the setups that each runs on."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """`shoal.testing.Cluster`"""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

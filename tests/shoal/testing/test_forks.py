@@ -1,7 +1,5 @@
 """The nodes that tests fork end as those of a command do."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

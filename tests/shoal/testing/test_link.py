@@ -1,7 +1,5 @@
 """No process and no file outlives the test's process, however that ends."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`shoal.testing.Node`, and with it what all setups share: the clock, reset, faults of a process."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

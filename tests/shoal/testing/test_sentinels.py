@@ -1,7 +1,5 @@
 """`shoal.testing.Sentinels`"""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import redis

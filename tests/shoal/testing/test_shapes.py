@@ -1,7 +1,5 @@
 """Setups with TLS, other servers, zones and unjoined nodes, and clusters that ctl changes."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

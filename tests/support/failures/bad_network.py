@@ -4,8 +4,6 @@ Frames between nodes are lost and delayed at random, and every 30 s a node runs 
 In the end all nodes sleep for longer than the node timeout, as on a laptop. It is a program, like `trial.py`.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 import multiprocessing

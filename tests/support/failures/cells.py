@@ -1,7 +1,5 @@
 """The cells of the table, what is measured in each, and the rules that give its bounds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum

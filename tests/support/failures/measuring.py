@@ -1,7 +1,5 @@
 """Runs a trial in a private network, which ends with all its processes. Any number can run side by side."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess

@@ -4,8 +4,6 @@ A fault has to be silent. A link that is down, or a failed ARP lookup, would giv
 links stay up and all neighbours are permanent, and frames are lost only because no machine takes them.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Collection, Iterable
 

@@ -1,7 +1,5 @@
 """A cluster with one node on each machine, and with default settings."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 It is a program, which `measuring.py` starts.
 """
 
-from __future__ import annotations
-
 import math
 import pickle
 import signal

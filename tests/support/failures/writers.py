@@ -1,7 +1,5 @@
 """Clients that add unique numbers to a shard's set, and record what becomes of each write."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

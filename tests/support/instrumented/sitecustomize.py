@@ -3,8 +3,6 @@
 The file is linked into the folder of that script, beside links to the instrumented modules.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

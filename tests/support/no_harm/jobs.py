@@ -1,7 +1,5 @@
 """For each verb: its arguments, what exit status 0 promises, and what must be left after any run."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from abc import ABC, abstractmethod

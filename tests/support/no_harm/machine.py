@@ -1,7 +1,5 @@
 """The machine on which ctl runs: a preloaded library sets its clock, fills its disk and freezes ctl."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The source's data as a dict, kept by the client that writes it, and comparisons of copies with it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from itertools import count

@@ -1,7 +1,5 @@
 """Runs a scenario: each verb under its faults, and then, unless it has got through, without them."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 from random import Random

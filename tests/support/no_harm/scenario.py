@@ -1,7 +1,5 @@
 """What a run does, as plain data that can be pasted into a test, and how a seed chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from random import Random
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A run is a list of turns. A seed chooses which kinds of client take part, becaus
 monitor, a blocked client) moves the others' requests to another code path.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Whether two servers' replies to a step agree: the same bytes, unless a rule here allows more."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from itertools import pairwise

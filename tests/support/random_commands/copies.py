@@ -5,8 +5,6 @@ No comparison races with the clock. Before it, all clients are disconnected and 
 compared without everything that had expired once the copy was read.
 """
 
-from __future__ import annotations
-
 import time
 import traceback
 from abc import ABC, abstractmethod

@@ -5,8 +5,6 @@ compete for the same keys. All teams send the same commands, each on keys of its
 the same code at the same time with no slot's lock between them.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Callable, Iterator, Sequence

@@ -7,8 +7,6 @@ Left out is what each node has for itself: encodings, the graph of a vector set,
 seen, and a stream's statistics on producers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Paths and values for the JSON commands. Documents have the same few members, so that most paths match."""
 
-from __future__ import annotations
-
 from json_model import random_path, random_value, text_of
 from random_commands.values import Source, Values, either, one_of
 

@@ -1,7 +1,5 @@
 """Runs a seed's steps on a node and on Redis, from several clients, and finds the first difference."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import ExitStack

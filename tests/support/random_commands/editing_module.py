@@ -1,7 +1,5 @@
 """A module that changes keys directly, without the server's commands. Its effects depend only on the data."""
 
-from __future__ import annotations
-
 from node.modules import api
 
 NAME = "editing"

@@ -2,8 +2,6 @@
 way, because deep states are reached only when some commands are rare.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Iterator
 from itertools import accumulate

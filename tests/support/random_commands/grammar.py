@@ -1,7 +1,5 @@
 """Compiles an argument tree (`node.registry.syntax`) into a function that writes random arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import groupby
 

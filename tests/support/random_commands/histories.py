@@ -15,8 +15,6 @@ A SCAN holds only the slots that had a table, so the log may list it after write
 has not seen. It may move before those, by the two rules above.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import time

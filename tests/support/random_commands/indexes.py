@@ -1,7 +1,5 @@
 """Definitions, documents and queries for the search commands. All have the same few fields, so they match."""
 
-from __future__ import annotations
-
 import json
 import struct
 

@@ -2,8 +2,6 @@
 docs/differences.md), is undefined, or is a bug of Redis 8.8. comparing.py allows for other replies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from random_commands.values import MAX, MIN, Values

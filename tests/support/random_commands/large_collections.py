@@ -1,7 +1,5 @@
 """Requests that split, join and free the parts of large collections, which a snapshot's shadows share."""
 
-from __future__ import annotations
-
 import random
 
 from random_commands.generator import Request, Step

@@ -4,8 +4,6 @@ Only the first change to a key can spoil a snapshot, and a generator has few key
 turns, each with its own keys.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from itertools import count

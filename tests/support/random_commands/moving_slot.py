@@ -4,8 +4,6 @@ The migration is held before its hand-over until the source is frozen and read. 
 snapshot and all changes that followed it. On the way back, the primary's replica imports the slot too.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from functools import partial

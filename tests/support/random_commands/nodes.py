@@ -1,7 +1,5 @@
 """A node under test, and the connection through which the test controls and reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
 from typing import Any

@@ -3,8 +3,6 @@
 Encodings that exploit similarity, order or density have their worst cases here, and not in single commands.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Iterable

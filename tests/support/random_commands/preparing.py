@@ -1,7 +1,5 @@
 """Some requests have a defined outcome only in some states; a request before them creates such a state."""
 
-from __future__ import annotations
-
 from random_commands.indexes import writing_of_document
 from random_commands.values import Values
 

@@ -2,8 +2,6 @@
 commands would be refused; the generator applies them to all but a few.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from random_commands import indexes

@@ -1,7 +1,5 @@
 """Scripts that run a generated request, whose arguments they get in ARGV."""
 
-from __future__ import annotations
-
 import re
 from hashlib import sha1
 

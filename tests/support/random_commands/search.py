@@ -1,7 +1,5 @@
 """Runs one sequence of turns after the other on the same nodes, and reports a failure in a few requests."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Sequence

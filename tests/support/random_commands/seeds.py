@@ -1,7 +1,5 @@
 """Which seeds a test runs: SHOAL_SEED is the first, SHOAL_RANDOM_COMMANDS the number of commands."""
 
-from __future__ import annotations
-
 import os
 
 

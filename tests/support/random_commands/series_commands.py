@@ -1,7 +1,5 @@
 """The values of the arguments of time series commands: see sources.py."""
 
-from __future__ import annotations
-
 from random_commands.values import MAX, Source, Values, either, one_of
 
 _EDGE_TIME = one_of(-1, "x", "", MAX, MAX - 1, 2**40)

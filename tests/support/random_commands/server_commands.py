@@ -2,8 +2,6 @@
 alive. No argument names a host, a port or a path, and none locks the default user out.
 """
 
-from __future__ import annotations
-
 from random_commands import scripts
 from random_commands.values import MAX, Source, Values, either, one_of
 

@@ -3,8 +3,6 @@
 A seed also decides whether defragmentation and compression are forced.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

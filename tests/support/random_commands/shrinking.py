@@ -1,7 +1,5 @@
 """Cuts a failing sequence down to the steps that the failure needs, and prints requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 

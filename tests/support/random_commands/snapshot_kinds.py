@@ -2,8 +2,6 @@
 then waits for its end and yields its bytes, or None if it was cancelled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from functools import partial
 from pathlib import Path

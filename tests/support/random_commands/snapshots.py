@@ -4,8 +4,6 @@ Between two rounds the primary is frozen and read, and the next snapshot begins.
 it down or stops it until the round is over, so that commands meet keys that it has yet to write.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

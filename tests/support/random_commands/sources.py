@@ -1,7 +1,5 @@
 """Which values an argument gets: chosen by its command and name, else by its type."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 from node.registry.syntax import Argument

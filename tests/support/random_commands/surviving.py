@@ -1,7 +1,5 @@
 """Every command of the table, from clients that do not wait for replies. The node only has to live."""
 
-from __future__ import annotations
-
 import random
 import socket
 from contextlib import ExitStack, suppress

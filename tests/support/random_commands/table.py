@@ -1,7 +1,5 @@
 """The command table as the generator sees it: which commands work on which family of keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache, partial
 from typing import NamedTuple

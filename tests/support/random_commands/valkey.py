@@ -1,7 +1,5 @@
 """What must be left out to compare a node's data with Valkey's copy of it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from random_commands.data_set import DataSet

@@ -5,8 +5,6 @@ of the seed has, so comparing two of them gives the same result on every server.
 or in `FAR_MS`.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import struct

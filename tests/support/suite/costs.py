@@ -4,8 +4,6 @@ A test's cost decides where it runs. Only those from `EXTENDED_S` on have a line
 measured counts as quick, and always runs.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from collections.abc import Mapping

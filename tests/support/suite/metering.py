@@ -6,8 +6,6 @@ Nodes are forks of another process, or daemons, so the times of a process's chil
 counter of Linux's perf events is inherited by every descendant.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import platform

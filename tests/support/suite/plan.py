@@ -11,8 +11,6 @@ Changes count from the commit in SHOAL_BASE, or else from the upstream branch. A
 what was submitted, so there they count from the last commit before HEAD that recorded costs.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import subprocess

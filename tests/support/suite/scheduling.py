@@ -5,8 +5,6 @@ With `--fixed-shares` a file's path selects the process, and no other imports or
 short tests, where collecting all in each process takes longer than waiting for the last process.
 """
 
-from __future__ import annotations
-
 import zlib
 from pathlib import Path
 from typing import Any

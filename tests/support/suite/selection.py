@@ -4,8 +4,6 @@ The N shares of `--share K/N` are disjoint, and together they have every test. C
 `--changed` files, are in each of them.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass

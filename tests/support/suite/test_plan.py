@@ -1,7 +1,5 @@
 """A commit's run fits its budget, and the runs of all commits together have every share of its lanes."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """With fixed shares, every test still runs once, and a crash fails the run."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

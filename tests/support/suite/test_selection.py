@@ -1,7 +1,5 @@
 """Costs are measured, and decide which tests a run has."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

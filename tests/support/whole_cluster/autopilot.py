@@ -1,7 +1,5 @@
 """Runs `ctl cluster autopilot` beside the cluster, and tells when it has nothing left to do."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 from typing import Self

@@ -1,7 +1,5 @@
 """The scenario of a seed. It fixes what happens and in which order, but not how the processes interleave."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

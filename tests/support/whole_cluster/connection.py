@@ -1,7 +1,5 @@
 """A connection with or without TLS. Replies stay bytes until `parsed`, and pushes are kept apart."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import time

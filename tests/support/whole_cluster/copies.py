@@ -1,7 +1,5 @@
 """Checks of a cluster at rest: each key is at its owner, all copies are equal, and memory is bounded."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The cluster under test, the single server that it is compared with, and how clients reach both."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """How a cluster may differ from one server during a round. Outside these cases it may not differ at all."""
 
-from __future__ import annotations
-
 from enum import Flag, auto
 
 

@@ -1,7 +1,5 @@
 """What happens to the cluster. Each event runs in its own thread, and a fault ends before its event does."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator

@@ -13,8 +13,6 @@ A register's history is searched for an order (Wing and Gong: https://doi.org/10
 other two the replies themselves are the order, and it only has to agree with the clock.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """How much longer things may take because the machine is busy."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

@@ -1,7 +1,5 @@
 """A live import copies the cluster to another one during each round. Exit status 0 must mean equal data."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """A slot that moves back and forth between two shards whatever fails, and a client that follows it."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Sequence

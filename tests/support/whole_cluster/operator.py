@@ -1,7 +1,5 @@
 """Runs ctl as an operator would, and afterwards repairs what a round has left unfinished."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -7,8 +7,6 @@ of the node that the client talks to. A request must end within PROMPT_S, or els
 All times are those of an idle machine. `symptoms_outside` adds an allowance for the load.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Each probe runs on the single server and on the proxy port, and must observe the same on both.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Mapping

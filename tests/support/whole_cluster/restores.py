@@ -1,7 +1,5 @@
 """Records the data at quiet moments, and checks that the archive of changes restores it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Any, NamedTuple

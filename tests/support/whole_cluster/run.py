@@ -1,7 +1,5 @@
 """Plays a scenario. In a round, clients work while the events happen. Then the cluster is checked at rest."""
 
-from __future__ import annotations
-
 import threading
 import time
 import traceback

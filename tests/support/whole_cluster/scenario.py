@@ -1,7 +1,5 @@
 """What a run does, as plain data: the cluster's set-up, its clients, and rounds of events."""
 
-from __future__ import annotations
-
 from dataclasses import MISSING, dataclass, fields
 from typing import Any
 

@@ -4,8 +4,6 @@ Every request passes through here. An error that the round's effects do not allo
 and delays are recorded as symptoms, which the round's outages must explain.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Cuts a failing scenario down to the rounds, events, clients and settings that the failure needs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from itertools import groupby

@@ -6,8 +6,6 @@ the previous writer of its list, and a reader stands between two. A transaction 
 ended when it began. The history is strictly serializable if these orders form no cycle.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Once it has started, only a log that cannot be written stops it. Everything else
 A full disk stops it only if the retention and the store cannot make room.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

@@ -7,8 +7,6 @@ The child cleans up and exits when the parent closes their socket, or dies. It i
 starts with the archiver, because a new interpreter might find the files of another version.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -8,8 +8,6 @@ would count for WAIT. It tells them no version, or Valkey's CLUSTER SETSLOT woul
 when they shut down, since they wait for that acknowledgement.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing
 
 import trio

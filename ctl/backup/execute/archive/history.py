@@ -1,7 +1,5 @@
 """Reads the commands of a range of time from an archive, and finds the flushes among them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from dataclasses import replace

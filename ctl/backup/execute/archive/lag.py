@@ -1,7 +1,5 @@
 """Tells the nodes how far the archive reaches. They compute its lag, which therefore grows if ctl dies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import trio

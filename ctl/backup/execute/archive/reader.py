@@ -3,8 +3,6 @@
 It takes no lock. The archiver only appends, and a file that it drops from the folder is in the store by then.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections import defaultdict

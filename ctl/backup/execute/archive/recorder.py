@@ -4,8 +4,6 @@ A new backup is a candidate until a checkpoint can be reached from it alone. It 
 slots, or have writes that a failover then lost. Such a shard needs a snapshot of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

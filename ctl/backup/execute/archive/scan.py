@@ -5,8 +5,6 @@ failover has lost, so a quick first pass collects that in a `StreamMap`. The sec
 A command then waits for the first checkpoint that includes it, which need not be the next in the log.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ All nodes are asked only now and then, or when a round shows a change. A primary
 out of the rounds until then, so that a frozen node delays only one of them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import partial

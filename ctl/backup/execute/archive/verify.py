@@ -3,8 +3,6 @@
 The findings are recorded in the folder, where `history`, `restore` and the archiver read them.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from dataclasses import replace

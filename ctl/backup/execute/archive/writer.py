@@ -4,8 +4,6 @@ Sealing takes three durable steps: the end mark, the next segment's header, the 
 the segment counts as open, and a restart cuts it back to its last record and continues it.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

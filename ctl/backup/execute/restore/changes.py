@@ -5,8 +5,6 @@ written at once, and the migration's messages are dropped. The checkpoint's slot
 so it does not matter whether an import was still running, had failed, or had not yet reported its success.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping

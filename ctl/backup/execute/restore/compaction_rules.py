@@ -3,8 +3,6 @@
 The layout is in node/engine/timeseries/files.pyx.
 """
 
-from __future__ import annotations
-
 from ctl.text import count, name_of
 from node.formats.rdb.errors import RdbError
 from node.formats.rdb.foreign import ModuleItems

@@ -4,8 +4,6 @@ The cluster is asked which keys and libraries it has. For a Shoal cluster, the n
 of modules, and a temporary node checks function libraries and search definitions.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field

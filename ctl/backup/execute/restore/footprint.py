@@ -3,8 +3,6 @@
 An estimate of their size gives a warning. Only a lower bound gives a refusal.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

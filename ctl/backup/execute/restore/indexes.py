@@ -5,8 +5,6 @@ comes back. One primary gets them, and passes them on. Every shard of a source h
 several times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from itertools import groupby

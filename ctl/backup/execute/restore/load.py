@@ -12,8 +12,6 @@ reported with the reason. If a batch is sent again after a lost link, keys that 
 our own only if the cluster `was_empty`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import (
     AsyncIterator,

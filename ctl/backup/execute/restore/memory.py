@@ -4,8 +4,6 @@ The file's size is a poor guide: it repeats the field names that hashes share in
 strings. So the memory use that the server stated in the file's header counts first.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Asks nodes whether they would run commands, without running any."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from itertools import count

@@ -6,8 +6,6 @@ other's hashes with expiring fields. Such a value is decoded and encoded again h
 The format that a node accepted is remembered, and used straight away for its next value of that type.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import trio

@@ -3,8 +3,6 @@
 So the commands mean exactly what they mean to a server, and only keys are sent to the cluster.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import shutil

@@ -4,8 +4,6 @@ To continue a restore that was stopped by Ctrl-C, an error or a kill, run it aga
 --replace). Each key is written atomically, so none is left half-written.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator

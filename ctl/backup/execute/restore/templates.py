@@ -1,7 +1,5 @@
 """Sends the templates of a source's hashes ahead of them, so that the copies share their field names too."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable

@@ -9,8 +9,6 @@ strings are compared directly, all else by DEBUG DIGEST-VALUE. `restore` has alr
 The nodes hold production data, so the folder is private and they have their own password.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import secrets

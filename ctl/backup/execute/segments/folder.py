@@ -1,7 +1,5 @@
 """An archive's files on disk, as both the writer and the reader see them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the retention of backups owes to an archive in their folder, whichever ctl applies it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from contextlib import suppress

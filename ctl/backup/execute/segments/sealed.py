@@ -7,8 +7,6 @@ directory of its own, where no later one can overwrite it. An index is stored af
 and before the removal of those that it drops.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Iterable, Iterator

@@ -13,8 +13,6 @@ A failed fetch is the only sign of an absent file. So the search runs twice, and
 file in between: one outage cannot hide an index from both runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial

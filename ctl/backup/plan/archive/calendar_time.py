@@ -8,8 +8,6 @@ dateutil makes sense of almost any text: it takes the last of two times, inverts
 weekdays and unknown zones. So it gets the date and the time of day separately, once their shapes are checked.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from datetime import UTC, date, datetime, time, timedelta, tzinfo

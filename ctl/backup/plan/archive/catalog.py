@@ -7,8 +7,6 @@ A store may skip or refuse an upload to a name that it has, and it cannot be lis
 numbered, and a reader finds the latest number bit by bit, from the highest: see `signposts`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

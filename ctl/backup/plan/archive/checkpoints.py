@@ -5,8 +5,6 @@ round is repeated. A slot that moves key by key has keys on two nodes. Its impor
 after all owners: a key that had left the owner has arrived by then.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace

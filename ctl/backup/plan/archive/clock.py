@@ -10,8 +10,6 @@ Until the two have once agreed, nothing says which is right. Such rounds get a `
 which makes their times ambiguous.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ctl.backup.plan.archive.index import GAP_MS

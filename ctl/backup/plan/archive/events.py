@@ -1,7 +1,5 @@
 """What a running archiver reports."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

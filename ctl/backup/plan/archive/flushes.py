@@ -1,7 +1,5 @@
 """The flushes in an archive. A client flushes a cluster shard by shard, so those commands are grouped."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

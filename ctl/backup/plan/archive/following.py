@@ -1,7 +1,5 @@
 """Which nodes the archiver follows, and where it picks up their streams."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Set
 
 from ctl.backup.plan.archive.records import Position

@@ -7,8 +7,6 @@ FOLDER/changes/000000000017.log     a segment of the log; only the last one stil
 FOLDER/changes/resync-5f3a9c1e.rdb  the file of a Resync record
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Commands of an archive's log, with their shards and the checkpoints around them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ copy can be recognized, though: it is a RESTORE-ASKING, or comes between the mar
 shard's last DEL belongs to a migration if the shard that serves the key afterwards has received a copy.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from itertools import takewhile

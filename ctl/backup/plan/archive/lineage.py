@@ -4,8 +4,6 @@ Streams form trees: a promoted replica's stream branches off its primary's. Any 
 position to the root will do, if no byte after it is missing. So shards need no identity of their own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 

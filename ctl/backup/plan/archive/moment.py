@@ -1,7 +1,5 @@
 """The moment that a restore rebuilds: how far each stream is replayed, and which slots are taken from it."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence

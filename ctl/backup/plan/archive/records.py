@@ -5,8 +5,6 @@ order of arrival says nothing about the order across shards. So time comes from 
 second, ctl asks every primary for its offset and its slots. A restore replays each stream up to a checkpoint.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ctl.backup.plan.backup import Settings, ShardFile

@@ -10,8 +10,6 @@ Each is a msgpack array in a frame:
 Most checkpoints differ from the previous one only in time and offsets, and are stored as those differences.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator, Sequence

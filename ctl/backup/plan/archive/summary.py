@@ -1,7 +1,5 @@
 """What `backup --list` and `--verify` find out about an archive."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ctl.backup.plan.archive.index import ArchiveIndex

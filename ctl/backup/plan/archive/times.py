@@ -1,7 +1,5 @@
 """Times as users write them, and whether an archive can restore them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from datetime import tzinfo

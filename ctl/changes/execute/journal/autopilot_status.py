@@ -9,8 +9,6 @@ missed it cannot bring the pause back. A running autopilot copies the latest rec
 only ever adds a pattern, and so cannot overwrite a record that arrives meanwhile.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager

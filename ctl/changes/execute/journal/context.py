@@ -4,8 +4,6 @@ Plans name nodes by id, and a primary may have failed over since the plan was ma
 its successor, which is found through the shard members listed in the plan's roster.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ This module covers the nodes of a cluster, which all accept the same login. For 
 sentinels, see `ctl.sentinel.execute.deployment`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType

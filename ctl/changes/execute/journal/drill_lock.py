@@ -7,8 +7,6 @@ announcement. So one sees the other.
 Repairs stay possible, since a drill's commands may make them.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 

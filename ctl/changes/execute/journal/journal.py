@@ -26,8 +26,6 @@ An autopilot plans again from the cluster's state instead of resuming. So its jo
 locked, and a stale one blocks nobody.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

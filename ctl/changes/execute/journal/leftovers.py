@@ -9,8 +9,6 @@ If a key in doubt leaves the source otherwise, a copy on the target may be a del
 one, or one that did move. Nothing tells these apart, so the copy stays and is reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 

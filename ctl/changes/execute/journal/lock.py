@@ -27,8 +27,6 @@ keys move by MIGRATE, which is safe to run concurrently.
 The lock never touches a user's key: a value under its name that is not in ctl's format is an error.
 """
 
-from __future__ import annotations
-
 import getpass
 import json
 import math

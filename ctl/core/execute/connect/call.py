@@ -1,7 +1,5 @@
 """Sends one command to many nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

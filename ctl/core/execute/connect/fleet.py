@@ -5,8 +5,6 @@ Each database gets its own connection too, so a connection never changes its sel
 No connection is handed out before `ctl.core.execute.connect.identity` has checked who answers on it.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence

@@ -13,8 +13,6 @@ connection to it is checked against that. An address that the operator gave carr
 | a primary, for its replica | have its replication ID | refused |
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing

@@ -5,8 +5,6 @@ every type, or write it atomically. Shoal lifts the limits for one connection, w
 servers would close the connection, so they are not sent such a request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl.core.execute.connect.identity import Arguments

@@ -6,8 +6,6 @@ async for _ in Polling(timeout_s):
 raise CtlError("it did not finish in time")
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Self

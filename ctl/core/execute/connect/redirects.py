@@ -6,8 +6,6 @@ sent after ASKING. Callers differ in their connections, and in what they dare to
 Source: the Redis cluster specification, "MOVED redirection" and "ASK redirection".
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Container, Sequence

@@ -1,7 +1,5 @@
 """Runs user-supplied commands in a shell, with a time limit."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -3,8 +3,6 @@
 A server's clock is kept as an offset from this one, which stays right if this machine's clock is set.
 """
 
-from __future__ import annotations
-
 import time
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # on Linux, only the first counts a suspension

@@ -4,8 +4,6 @@ Unlike redis-cli, ctl also checks that a certificate is for the host it connects
 holding some certificate from the authority does not prove that a peer is that node.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

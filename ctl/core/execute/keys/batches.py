@@ -3,8 +3,6 @@
 Redis and Valkey count unread replies towards maxmemory, so a small batch makes a full cache evict little.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from functools import cache, partial
 from typing import NamedTuple

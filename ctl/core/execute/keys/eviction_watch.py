@@ -4,8 +4,6 @@ A Shoal node does that itself, once the connection is marked: it replies OOM ins
 asked for its free memory before each batch, whose size in memory is only a guess, so it may evict for one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from ctl.core.execute.connect.fleet import Fleet

@@ -1,7 +1,5 @@
 """Notices that a server has lost keys during one long copy or comparison, which reads no key twice."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial

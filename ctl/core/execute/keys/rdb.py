@@ -6,8 +6,6 @@ type. The node's reader reads the records, and `node.formats.batches.cutting` th
 newer version is read as long as it holds no new types.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path

@@ -13,8 +13,6 @@ that never counts for WAIT or min-replicas-to-write.
 Source: Redis's replication protocol; PSYNC's and REPLCONF's pages; redis-cli --rdb.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ A command whose link was lost may or may not have run. It is sent again, so it m
 A batch of keys goes to its owners as it is. Only its commands that must be sent again are routed one by one.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -8,8 +8,6 @@ scanned on its source and then on its target, the way its keys travel.
 So a key that exists throughout is listed at least once.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

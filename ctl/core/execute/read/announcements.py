@@ -6,8 +6,6 @@ second connection therefore subscribes to two channels, on which nothing is publ
 constant time whether there is an announcement, and `TOPIC:ID` gives the id of the named connection.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable

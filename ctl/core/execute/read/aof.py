@@ -6,8 +6,6 @@ INFO cannot tell that rewrite from a routine one. After a failure, only that one
 leaves a size of 0. A local node's files do tell: only that rewrite logs writes to a temporary file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 

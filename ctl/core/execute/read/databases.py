@@ -1,7 +1,5 @@
 """Databases of a cluster's nodes: Valkey 9 and Shoal may have several, by `cluster-databases`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ctl.core.execute.connect.fleet import Fleet

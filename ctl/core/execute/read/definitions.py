@@ -1,7 +1,5 @@
 """Reads what a server says of its libraries and search indexes. A refusal never counts as "none"."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any

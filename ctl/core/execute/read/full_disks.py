@@ -5,8 +5,6 @@ Redis and Valkey exit if they cannot write nodes.conf, which every change of mem
 Shoal holds space back for that file, so it is not asked.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable
 

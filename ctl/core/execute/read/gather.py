@@ -1,7 +1,5 @@
 """Asks nodes for their views; only this module builds a `ClusterSnapshot`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Container, Iterable, Mapping, Set
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Since 8.4, only DBSIZE counts those in slots that it neither owns nor imports.
 """
 
-from __future__ import annotations
-
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.gather import refused
 from ctl.snapshot import Address, NodeView

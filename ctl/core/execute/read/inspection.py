@@ -8,8 +8,6 @@ If a node has few keys, they are listed, since their names give their slots. Oth
 counted. The other slots are counted only if that sum differs from the node's total.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from functools import partial

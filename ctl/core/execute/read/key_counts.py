@@ -4,8 +4,6 @@ Counts come from CLUSTER COUNTKEYSINSLOT in each database. For many slots that t
 CLUSTER SLOT-STATS where available (Valkey 8 and Shoal).
 """
 
-from __future__ import annotations
-
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.databases import filled_databases
 from ctl.core.execute.read.gather import refused

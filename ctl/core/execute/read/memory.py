@@ -1,7 +1,5 @@
 """Finds the remedy for a node that has run out of memory."""
 
-from __future__ import annotations
-
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.gather import gather
 from ctl.errors import UnreachableError

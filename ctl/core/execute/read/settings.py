@@ -1,7 +1,5 @@
 """Reads the settings of all nodes with CONFIG GET."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain

@@ -3,8 +3,6 @@
 The nodes share every change of users by themselves. A directive is the cluster's only through CLUSTER SHARE.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 from ctl.core.execute.connect.call import call_each

@@ -1,7 +1,5 @@
 """Reads the ACL users of running nodes, copies them to other nodes, and saves them to the nodes' files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path

@@ -5,8 +5,6 @@ usual client would buffer it all and then parse it in one step. This one keeps t
 and discards the rest as it arrives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A JSON document, one level at a time. Values stay the node's own text, so numbers keep their digits."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

@@ -6,8 +6,6 @@ no scripts, and works on every server. An edit whose outcome is unknown is never
 Deleting a key or setting its TTL only requires the same type, so it works on a key that changes constantly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ctl.core.execute.connect.call import checked

@@ -4,8 +4,6 @@ Only a hash tells an element's size before sending it. So a page is read in batc
 element and stay small, and it ends early once it has enough bytes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -4,8 +4,6 @@ The browser keeps the `Cursor`, so an abandoned search costs nothing. Slots that
 and stay pending.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any

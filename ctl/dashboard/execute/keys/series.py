@@ -1,7 +1,5 @@
 """A time series: pages of its samples, and a plot that the node aggregates a slice at a time."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ctl.dashboard.execute.keys.connection import pairs

@@ -3,8 +3,6 @@
 Requests share no connections, so a slow one delays no other, and an edit can use WATCH.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

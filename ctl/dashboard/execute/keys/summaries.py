@@ -1,7 +1,5 @@
 """Pages of the types whose items cannot be listed in order: probabilistic types and suggestions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.dashboard.execute.keys.connection import pairs

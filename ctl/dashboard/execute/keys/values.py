@@ -1,7 +1,5 @@
 """Reads a key of any type: its TTL and size, and one page of its value."""
 
-from __future__ import annotations
-
 import codecs
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Other ways to what the key browser reads in INFO, which `-@dangerous` denies. `view.info` is empty then."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The age of the last good backup and the archive's lag, which nodes know if ctl has reported them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.health.plan.findings.finding import Finding

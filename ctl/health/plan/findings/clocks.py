@@ -1,7 +1,5 @@
 """Nodes whose clocks disagree."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.core.plan.clocks import SET_CLOCKS, skew

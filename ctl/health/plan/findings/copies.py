@@ -1,7 +1,5 @@
 """Copies: nodes that were started from another node's files while the original is still running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.health.plan.findings.finding import Finding

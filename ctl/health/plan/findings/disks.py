@@ -1,7 +1,5 @@
 """Disks: whether the nodes can write their files. Equal disks fill up together, so nodes share a finding."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from ctl.health.plan.findings.finding import Finding, names

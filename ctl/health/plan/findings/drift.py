@@ -5,8 +5,6 @@ Node-specific directives are left out: where a node listens, its files, and how 
 users are compared between all nodes that have the commands for them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 

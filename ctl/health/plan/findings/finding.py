@@ -1,7 +1,5 @@
 """The `Finding` type, and wording shared by all findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, Protocol

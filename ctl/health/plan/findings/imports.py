@@ -1,7 +1,5 @@
 """Nodes on which a live import has switched expiry off. On Valkey that outlasts the loss of ctl's machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.health.plan.findings.finding import Finding, names

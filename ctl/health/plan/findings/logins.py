@@ -5,8 +5,6 @@ perhaps months later. The nodes' masteruser and masterauth are therefore compare
 Two Shoal nodes of a cluster need no login, since they have its key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from ctl.core.plan.engines import uses_key

@@ -1,7 +1,5 @@
 """Nodes: whether they answer, know each other, and are connected."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.core.plan.bus_contact import Silence, bus_address, describe, grouped, remedy

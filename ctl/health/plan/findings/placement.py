@@ -5,8 +5,6 @@ majority is lost if at least half of the voters are there, and then the replicas
 elected. `ctl.membership.plan.placement` has the rules, so a remedy is one that `create` would agree with.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from ctl.health.plan.findings.finding import Finding

@@ -1,7 +1,5 @@
 """Replication: whether every shard has a replica, and whether that replica is in sync."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Slots: whether each has one owner, all nodes agree on it, and keys are where they belong."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Remedies for a local cluster. Above all, a stopped node is to be started, not forgotten or replaced."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 

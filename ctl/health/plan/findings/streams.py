@@ -5,8 +5,6 @@ redis-server and Valkey continue with the next command. They report only the num
 start or CONFIG RESETSTAT (`unexpected_error_replies`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ctl.health.plan.findings.finding import Finding, count

@@ -1,7 +1,5 @@
 """Findings about a change that ctl started but did not finish."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from ctl.health.plan.findings.finding import Finding, a_change, count, names

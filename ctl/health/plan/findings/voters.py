@@ -1,7 +1,5 @@
 """Voters: whether enough of them are left to elect a replica, now and after the next failure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ctl.health.plan.findings.finding import ADD_NODE, FIX, Finding, count, names

@@ -1,7 +1,5 @@
 """Replicas can log in after requirepass is set, changed or removed; `check` finds those that cannot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

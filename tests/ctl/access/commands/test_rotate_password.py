@@ -1,7 +1,5 @@
 """`ctl cluster rotate-password`: clients go on, whatever happens to the nodes meanwhile."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """`rotate-password` in a cluster that shares its users: nodes that are down, spare or read-only."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

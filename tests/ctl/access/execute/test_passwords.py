@@ -1,7 +1,5 @@
 """ctl.access.execute.passwords: how a rotation protects clients on servers that do not report logins."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence

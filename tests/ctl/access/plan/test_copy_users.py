@@ -1,7 +1,5 @@
 """What a node that joins is given, and what is named instead."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.access.plan.copy_users import plan_user_copy

@@ -1,7 +1,5 @@
 """ctl.access.plan.passwords: whose password can be changed, and what is said of clients."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ACL users in the syntax of several servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from ctl.access.plan.users import (

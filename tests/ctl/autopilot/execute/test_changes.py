@@ -1,7 +1,5 @@
 """The watchdog of a change, on a clock that jumps; yielding to other changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Reading the autopilot's file again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

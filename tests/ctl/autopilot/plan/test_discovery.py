@@ -1,7 +1,5 @@
 """Which of the nodes that answer are the cluster, and the order of the pool."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The autopilot's file, and the errors for its mistakes."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

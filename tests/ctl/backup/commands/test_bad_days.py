@@ -1,7 +1,5 @@
 """Backups and restores after a loss, on a full disk, with a wrong clock, and with values above all limits."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -1,7 +1,5 @@
 """`archive` on real nodes. Writes are increments, so a byte that is lost or logged twice shows."""
 
-from __future__ import annotations
-
 import json
 import random
 import resource

@@ -1,7 +1,5 @@
 """No run leaves less to recover than there was, and none reports a success that it has not checked."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

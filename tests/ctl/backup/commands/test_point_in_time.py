@@ -1,7 +1,5 @@
 """`restore --at` and `--before-flush`, from the archives of real clusters."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`backup` into a folder, run after run: what is kept, what a failure leaves, stores, tests by a restore."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

@@ -1,7 +1,5 @@
 """Users and shared settings in backups and archives, and `restore --users-and-settings`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Changes that a restore must mention: flushes while it runs, and writes that Redis does not replicate."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

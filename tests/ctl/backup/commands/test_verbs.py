@@ -1,7 +1,5 @@
 """`backup`, `restore` and `import`: between clusters of ours and of redis-server, of other shapes."""
 
-from __future__ import annotations
-
 import json
 import resource
 import shutil

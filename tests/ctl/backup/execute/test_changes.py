@@ -1,7 +1,5 @@
 """A stream as an AOF, in the cases that real clusters do not produce on demand."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What is left of a backup whose ctl was killed, and who removes it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

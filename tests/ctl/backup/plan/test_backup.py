@@ -1,7 +1,5 @@
 """ctl.backup.plan.backup and ctl.backup.plan.restore: sources, the map before and after, the manifest."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

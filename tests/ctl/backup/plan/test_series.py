@@ -1,7 +1,5 @@
 """ctl.backup.plan.series: which backups belong together, and which of them stay."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The verbs that change a cluster, on six nodes of ours and on six redis-servers, with clients that go on."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """No verb gives keys to a node on which they would expire early."""
 
-from __future__ import annotations
-
 import struct
 import sys
 from collections.abc import Callable

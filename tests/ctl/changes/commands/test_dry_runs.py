@@ -1,7 +1,5 @@
 """A dry run refuses what the run would refuse."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

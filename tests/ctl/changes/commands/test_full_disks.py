@@ -1,7 +1,5 @@
 """No change makes all copies of a shard exit because they cannot write nodes.conf."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

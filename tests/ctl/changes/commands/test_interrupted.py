@@ -1,7 +1,5 @@
 """`resume`, `rollback` and `apply` on a cluster that has changed since the plan was made."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """No verb deletes, resets or restarts a node that may have the only copy of some keys."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

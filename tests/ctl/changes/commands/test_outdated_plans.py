@@ -1,7 +1,5 @@
 """What a verb reports holds when it ends, whatever has changed since it first looked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

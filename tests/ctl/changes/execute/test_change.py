@@ -4,8 +4,6 @@ The ctl that dies is simulated: after so many commands that change something eve
 journal gets no more lines. Its lock is left to the test, which does what the lease would do in time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

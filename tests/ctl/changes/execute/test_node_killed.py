@@ -5,8 +5,6 @@ without replicas are started again, with their append-only file; where there are
 ctl goes on before the killed node is back. Then no key is lost, none is there twice, and nothing is open.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """ctl.changes.plan.autopilot_status: records, and decoding them from untrusted text."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Plans that can be kept, and what makes them invalid."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl.changes.render.autopilot_status: what `status` says about the autopilot."""
 
-from __future__ import annotations
-
 from ctl.changes.plan.autopilot_status import AutopilotStatus, PauseRecord, Report
 from ctl.changes.render.autopilot_status import autopilot_fields, print_autopilot
 from ctl.core.render.console import stdout

@@ -1,7 +1,5 @@
 """ctl.changes.render.change and ctl.changes.plan.step_titles"""
 
-from __future__ import annotations
-
 from io import StringIO
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl's own options among the arguments that a verb passes on to the nodes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The verbs that look at a cluster and steer it, on six nodes of ours and on six redis-servers."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

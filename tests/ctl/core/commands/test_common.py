@@ -1,7 +1,5 @@
 """ctl.core.commands.common: how a verb ends that Ctrl-C stops."""
 
-from __future__ import annotations
-
 import io
 import os
 import signal

@@ -1,7 +1,5 @@
 """Every option that takes a duration reads it in the same way."""
 
-from __future__ import annotations
-
 import re
 
 import click

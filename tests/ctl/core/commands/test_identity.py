@@ -3,8 +3,6 @@
 The nodes of one cluster announce the ports of another, which is what ctl sees through a tunnel.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A verb exits with 0 only if it has done all that it was asked to, on the cluster that was meant."""
 
-from __future__ import annotations
-
 import json
 import os
 import pkgutil

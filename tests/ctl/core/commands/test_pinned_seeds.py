@@ -1,7 +1,5 @@
 """An address that comes to lead to another cluster while ctl runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import aclosing
 from pathlib import Path

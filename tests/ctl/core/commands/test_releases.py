@@ -1,7 +1,5 @@
 """Command lines that were written for the last release of ctl still work."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable

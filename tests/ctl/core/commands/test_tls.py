@@ -1,7 +1,5 @@
 """ctl over TLS: redis-cli's options, for every verb alike."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

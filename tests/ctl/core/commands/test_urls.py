@@ -1,7 +1,5 @@
 """URLs in place of addresses: they log in, and their passwords are never shown."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

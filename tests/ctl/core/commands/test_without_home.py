@@ -1,7 +1,5 @@
 """ctl in a container: a user ID without a name, and no home directory that it can write to."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from collections.abc import Callable

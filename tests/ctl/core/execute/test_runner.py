@@ -1,7 +1,5 @@
 """ctl.core.execute.runner and gather, against real nodes."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable

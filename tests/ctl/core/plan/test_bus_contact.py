@@ -1,7 +1,5 @@
 """What counts as hearing a node: links and answers, as each side says."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.core.plan.clocks: only a certain lead of the node that takes keys counts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which servers can be in one cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from ctl.core.plan.engines import check_compatible, keeps_import_mode

@@ -1,7 +1,5 @@
 """ctl.core.render.cluster: tables fit the terminal, and pipes get all columns."""
 
-from __future__ import annotations
-
 import io
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Reports as pages of HTML: complete, without references, and with names as text."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """ctl.core.render.replies"""
 
-from __future__ import annotations
-
 from ctl.core.render.replies import lines, to_json
 from node.resp.client import ReplyError
 

@@ -1,7 +1,5 @@
 """Hints on a console name the command that the user typed."""
 
-from __future__ import annotations
-
 import io
 
 import click

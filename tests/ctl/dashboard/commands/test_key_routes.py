@@ -1,7 +1,5 @@
 """The key browser's requests, on real nodes of Shoal, Redis and Valkey."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

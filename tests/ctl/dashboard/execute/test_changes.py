@@ -1,7 +1,5 @@
 """Changes that are asked for on the dashboard's page."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """ctl.dashboard.execute.log_events: logs are read from where they were left."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -3,8 +3,6 @@
 Source: https://www.w3.org/TR/webdriver2/
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

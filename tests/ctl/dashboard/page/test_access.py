@@ -1,7 +1,5 @@
 """Who gets the page from the command as it runs."""
 
-from __future__ import annotations
-
 import ssl
 import urllib.error
 import urllib.request

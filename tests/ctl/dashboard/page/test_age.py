@@ -1,7 +1,5 @@
 """Old figures never look live: the page when the dashboard or the cluster stops answering."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from typing import Any

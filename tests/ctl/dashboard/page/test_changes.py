@@ -1,7 +1,5 @@
 """Changing a cluster from the page: planned, run, and undone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

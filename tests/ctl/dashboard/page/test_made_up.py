@@ -1,7 +1,5 @@
 """The page of clusters that are made up: hundreds of nodes, and names that try to be markup."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterator

@@ -1,7 +1,5 @@
 """The dashboard as a person sees it, in a browser."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable

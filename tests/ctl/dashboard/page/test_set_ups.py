@@ -1,7 +1,5 @@
 """The page of each kind of cluster, and a page that other hosts can open."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """ctl.dashboard.plan.change_progress: how far a change has got."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.changes.plan.change import Change, Move, Roster

@@ -1,7 +1,5 @@
 """ctl.dashboard.plan.failovers: failovers as stories."""
 
-from __future__ import annotations
-
 from ctl.dashboard.plan.failovers import FailoverTimeline, takeovers
 from ctl.drill.plan.timeline import TimelineEvent, marks_of
 

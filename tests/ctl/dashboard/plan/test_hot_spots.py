@@ -1,7 +1,5 @@
 """ctl.dashboard.plan.hot_spots: where load and memory are."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.dashboard.plan.hot_spots import SLOW_LISTED, busiest_slots, slow_log

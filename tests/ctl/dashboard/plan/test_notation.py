@@ -1,7 +1,5 @@
 """Bytes as text for the page."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.doctor.plan.balance"""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

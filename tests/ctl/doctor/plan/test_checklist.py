@@ -1,7 +1,5 @@
 """ctl.doctor.plan.checklist: how a cluster is set, one item of the checklist a test, with made-up facts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl.doctor.plan.load: how a cluster fares, one item of the checklist a test, with made-up facts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

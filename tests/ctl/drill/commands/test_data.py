@@ -1,7 +1,5 @@
 """A drill does not pass, or go on, at the cost of the cluster's own data."""
 
-from __future__ import annotations
-
 import resource
 import secrets
 import subprocess

@@ -1,7 +1,5 @@
 """`ctl drill replace-nodes` on real nodes."""
 
-from __future__ import annotations
-
 import signal
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`ctl drill report` on history files: complete, truncated, damaged, or something else."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import closing

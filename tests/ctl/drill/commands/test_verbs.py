@@ -1,7 +1,5 @@
 """`ctl drill` on real nodes: each drill hurts, heals and reports; what it cannot do it says first."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """ctl.drill.execute.faults.KillFault"""
 
-from __future__ import annotations
-
 import signal
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl.drill.execute.faults.partition, and its counterpart in `shoal.testing`"""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Which autopilot replaces a drill's nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Whom a drill harms, and what it refuses before it harms anybody."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The checker of histories, on made-up ones: what is lost, stale, a phantom or came back, and what is not."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

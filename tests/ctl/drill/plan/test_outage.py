@@ -1,7 +1,5 @@
 """How long a shard took no writes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

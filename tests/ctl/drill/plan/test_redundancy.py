@@ -1,7 +1,5 @@
 """When `ctl drill replace-nodes` may destroy a node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Verdicts: what is always demanded, and what limits add."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ctl.drill.plan.history import Anomaly, HistoryFindings, LostWrite

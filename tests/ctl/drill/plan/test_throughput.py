@@ -1,7 +1,5 @@
 """ctl.drill.plan.throughput: writes a second in steps."""
 
-from __future__ import annotations
-
 from ctl.drill.plan.history import Write, WriteOutcome
 from ctl.drill.plan.throughput import STEPS_MAX, pace
 

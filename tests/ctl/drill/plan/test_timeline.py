@@ -1,7 +1,5 @@
 """Marks from the lines of real logs, and the milestones among them."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A drill's report on a terminal, as JSON, and as pages."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

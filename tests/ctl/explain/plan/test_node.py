@@ -1,7 +1,5 @@
 """ctl.explain.plan.node: why a node is failed, and why a replica is not elected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

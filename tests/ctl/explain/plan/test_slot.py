@@ -1,7 +1,5 @@
 """ctl.explain.plan.slot: from a key to the node that has it, and what the arguments mean."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -2,8 +2,6 @@
 what `fix --forget` makes of the rest.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

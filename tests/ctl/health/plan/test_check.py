@@ -1,7 +1,5 @@
 """ctl.health.plan.check: each problem is found, and a sound cluster has none."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.changes.plan.change import Change, Move, Roster

@@ -1,7 +1,5 @@
 """Copies of a local cluster's directory: no verb touches the original, and `adopt-copy` makes a cluster."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path

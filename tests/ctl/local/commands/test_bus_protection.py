@@ -1,7 +1,5 @@
 """Local clusters with a Redis that refuses a plain bus unless `cluster-bus-port-protected-mode` is `no`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Clusters that are created or started at the same time never share a port or a directory."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Local nodes with included files, or with their data elsewhere than node.conf says."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

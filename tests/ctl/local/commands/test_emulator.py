@@ -1,7 +1,5 @@
 """Forked nodes under qemu-user, with which Docker runs an image that was built for another processor."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`create --proxy-port`: a local cluster has that port to itself, and keeps it."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 from collections.abc import Callable

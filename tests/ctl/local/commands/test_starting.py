@@ -1,7 +1,5 @@
 """`ctl cluster start` after `stop` or `kill`: in whichever environment ctl runs by then."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

@@ -1,7 +1,5 @@
 """`ctl cluster stop` succeeds only if the data is on disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

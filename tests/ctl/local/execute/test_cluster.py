@@ -1,7 +1,5 @@
 """ctl.local.execute.cluster: the record and the files of a local cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

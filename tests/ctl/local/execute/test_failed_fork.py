@@ -1,7 +1,5 @@
 """A fork server that fails half-way."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.local.execute.log_files"""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from pathlib import Path
 

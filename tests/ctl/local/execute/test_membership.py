@@ -1,7 +1,5 @@
 """ctl.local.execute.membership"""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """ctl.local.execute.node_conf"""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.local.execute.node_files"""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """ctl.local.execute.ports"""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

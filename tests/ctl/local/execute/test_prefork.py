@@ -1,7 +1,5 @@
 """Which calls of ctl begin the process that forks nodes before all else."""
 
-from __future__ import annotations
-
 import pytest
 
 from ctl.local.execute import prefork

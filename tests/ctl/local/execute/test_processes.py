@@ -1,7 +1,5 @@
 """ctl.local.execute.processes"""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """ctl.local.plan.footprint"""
 
-from __future__ import annotations
-
 import re
 from math import inf
 

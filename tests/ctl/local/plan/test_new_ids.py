@@ -1,7 +1,5 @@
 """ctl.local.plan.new_ids: a nodes.conf under new ids."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

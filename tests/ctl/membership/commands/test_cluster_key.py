@@ -1,7 +1,5 @@
 """Who joins a cluster that has a password, and what ctl says to those that cannot."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

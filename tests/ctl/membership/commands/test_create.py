@@ -1,7 +1,5 @@
 """`ctl cluster create` and `destroy`."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

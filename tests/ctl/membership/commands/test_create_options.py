@@ -1,7 +1,5 @@
 """`create` understands --shards, and says where directives go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

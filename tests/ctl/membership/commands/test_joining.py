@@ -1,7 +1,5 @@
 """A node that joins: the others have to hear it."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """`add-shard` and `remove-shard` on a local, durable cluster."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any

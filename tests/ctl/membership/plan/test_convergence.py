@@ -1,7 +1,5 @@
 """ctl.membership.plan.convergence: when an existing cluster is healthy."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.membership.plan.placement"""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple

@@ -2,8 +2,6 @@
 gone afterwards in the eyes of `check`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -1,7 +1,5 @@
 """`ctl cluster fix` keeps what clients see, also if the cluster changes under it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`fix --keep newer` keeps the copy used last, or both where idle times cannot show which that is."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A shard that accepts no writes can be repaired even if it has ctl's lock, by one ctl at a time."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Nodes that restart on other IP addresses and the same ports, as containers do."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """ctl.repair.plan.fix: what is repaired, and what is left to the operator."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Users, functions and settings that only the memory of nodes has: restarts and new nodes keep them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

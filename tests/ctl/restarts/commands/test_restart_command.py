@@ -1,7 +1,5 @@
 """`upgrade --restart-command` starts a shard's only node with other settings or files."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Every verb that starts a local node starts it from its own files, and overwrites no later data."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

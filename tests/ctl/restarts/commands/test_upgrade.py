@@ -1,7 +1,5 @@
 """`ctl cluster upgrade` while a client counts: from each server to each, stopped, undone and gone on with."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

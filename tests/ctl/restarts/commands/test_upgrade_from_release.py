@@ -1,7 +1,5 @@
 """A real cluster of the last release is upgraded under load, as docs/upgrading.md says."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """Upgrades: what is refused before anything is restarted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

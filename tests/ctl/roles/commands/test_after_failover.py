@@ -1,7 +1,5 @@
 """What ctl says and does once a replica has replaced its dead primary."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Planned work on a durable cluster: writes wait instead of failing, or the plan says otherwise."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Without options, a cluster keeps every acknowledged write. `--cache` is the way out, and no restart is."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from itertools import count

@@ -1,7 +1,5 @@
 """No planned promotion loses keys that the old primary has."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

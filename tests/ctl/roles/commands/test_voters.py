@@ -1,7 +1,5 @@
 """Named voters on real nodes: `ctl cluster voters`, and the verbs that change them on the way."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from typing import Any

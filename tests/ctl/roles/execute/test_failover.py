@@ -1,7 +1,5 @@
 """A failover waits out a replica's temporary refusals. The verb is tested on real nodes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 from unittest.mock import AsyncMock

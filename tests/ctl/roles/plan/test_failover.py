@@ -1,7 +1,5 @@
 """ctl.roles.plan.failover"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

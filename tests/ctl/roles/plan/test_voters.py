@@ -1,7 +1,5 @@
 """The choice of voters, and what plans, findings and explanations make of named voters."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Failovers and removals while a server is down or hangs."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`ctl sentinel rotate-password`: as that of a cluster, and sentinels go on to watch."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from functools import partial

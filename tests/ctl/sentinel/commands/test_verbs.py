@@ -1,7 +1,5 @@
 """`ctl sentinel …` on real servers and sentinels: ours, and those of redis-server."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """ctl.sentinel.execute.gather: what sentinels and their servers are asked."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """A primary with two replicas and three sentinels, described by what differs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

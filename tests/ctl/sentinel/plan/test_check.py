@@ -1,7 +1,5 @@
 """Each thing that can be wrong with servers and sentinels is found, by its code, and nothing else."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Who may leave, and who may become a replica."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

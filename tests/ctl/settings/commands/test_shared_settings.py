@@ -1,7 +1,5 @@
 """`call`, `set-config`, `check` and `rotate-password` in a cluster that shares its users and settings."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

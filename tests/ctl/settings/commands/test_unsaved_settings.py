@@ -1,7 +1,5 @@
 """set-config, resume and rollback when a node cannot save its configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A target of slots restarts during the moves."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

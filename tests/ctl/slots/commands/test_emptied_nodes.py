@@ -1,7 +1,5 @@
 """A primary that gives away its last slot copies the receiver, so it must hold nothing else."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`rebalance` after `add-node`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from small_clusters import Create

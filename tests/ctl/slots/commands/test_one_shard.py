@@ -1,7 +1,5 @@
 """`create --one-shard`: ctl keeps the slots in one shard until the directive is off, and copies any data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

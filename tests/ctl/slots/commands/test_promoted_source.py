@@ -1,7 +1,5 @@
 """A source that has given away all its slots becomes its target's replica, and may take over."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Any
 

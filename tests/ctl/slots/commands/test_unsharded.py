@@ -1,7 +1,5 @@
 """The verbs on a cluster with unsharded databases. Database 1 is in slot 9842, which the second node gets."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """ctl.slots.execute.atomic_move and atomic_import: hand-overs that ctl or the source learns of late."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

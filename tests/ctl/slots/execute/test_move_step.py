@@ -1,7 +1,5 @@
 """ctl.slots.execute.move_step"""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

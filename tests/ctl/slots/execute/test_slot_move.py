@@ -1,7 +1,5 @@
 """ctl.slots.execute.slot_move: groups of slots between real nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

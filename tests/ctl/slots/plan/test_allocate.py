@@ -1,7 +1,5 @@
 """ctl.slots.plan.allocate"""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

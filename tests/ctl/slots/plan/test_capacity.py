@@ -1,7 +1,5 @@
 """Whether a replica that is larger than its primary may take over."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl.slots.plan.open_moves"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.slots.plan.rebalance"""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from itertools import product

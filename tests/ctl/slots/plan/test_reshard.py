@@ -1,7 +1,5 @@
 """ctl.slots.plan.reshard and ctl.slots.plan.moves"""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

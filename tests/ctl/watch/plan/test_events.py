@@ -1,7 +1,5 @@
 """ctl.watch.plan.events: what happened between two looks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.inspection import SlotMigration

@@ -1,7 +1,5 @@
 """ctl.watch.plan.metrics: what a node did between two looks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

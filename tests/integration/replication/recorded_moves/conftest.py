@@ -1,7 +1,5 @@
 """Two shards with records, on real processes. One has the key "b", and the other the slot of "a"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

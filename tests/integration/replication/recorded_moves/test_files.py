@@ -1,7 +1,5 @@
 """An open slot is on disk before anything depends on it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from shutil import copytree, rmtree

@@ -1,7 +1,5 @@
 """A slot changes its owner, also when either end fails in the last step."""
 
-from __future__ import annotations
-
 import pytest
 
 from durable_moves import SLOT, eventually, export, move_key, open_slot, own_line, set_voters

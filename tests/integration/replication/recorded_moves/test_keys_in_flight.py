@@ -1,7 +1,5 @@
 """MIGRATE neither loses a key nor leaves a second copy that could be served."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from select import select

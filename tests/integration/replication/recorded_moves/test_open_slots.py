@@ -1,7 +1,5 @@
 """Every node that may take over knows which slots are open."""
 
-from __future__ import annotations
-
 import pytest
 
 from durable_moves import SLOT, eventually, follow, move_key, open_slot, own_line, set_voters

@@ -1,7 +1,5 @@
 """What clients see while the keys of a slot are on two shards."""
 
-from __future__ import annotations
-
 import pytest
 
 from durable_moves import SLOT, eventually, export, follow, move_key, open_slot, set_voters

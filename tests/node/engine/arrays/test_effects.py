@@ -1,7 +1,5 @@
 """What is propagated for a change of an array, and what its files hold."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Arrays against a plain dict, over long histories: small, sparse and dense, while directives change."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The sanitizer build catches what it is for, so that a green `make sanitize` means something."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Compiled code finds the slots that the cluster has for keys."""
 
-from __future__ import annotations
-
 import random
 
 from crcmod.predefined import mkPredefinedCrcFun

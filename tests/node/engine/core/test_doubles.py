@@ -1,7 +1,5 @@
 """Numbers as text: the same as Python reads and writes them, laid out as Redis does."""
 
-from __future__ import annotations
-
 import ctypes
 import math
 import random

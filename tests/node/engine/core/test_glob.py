@@ -1,7 +1,5 @@
 """Glob patterns: the edges of the rules, and the same answers as redis-server's KEYS and CONFIG GET."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Large values go in slices, whatever takes them away; small ones at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Memory for records: exactly what they take is in use, and what nobody uses goes back to the system."""
 
-from __future__ import annotations
-
 import gc
 import os
 import random

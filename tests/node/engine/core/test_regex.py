@@ -1,7 +1,5 @@
 """Regular expressions as ARGREP takes them."""
 
-from __future__ import annotations
-
 import random
 import re
 import time

@@ -1,7 +1,5 @@
 """Hashes against a plain dict, over long histories: small, big, with expiry times, under changing limits."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

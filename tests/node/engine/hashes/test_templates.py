@@ -1,7 +1,5 @@
 """Hashes that share their field names: clients see no difference, and nothing leaks."""
 
-from __future__ import annotations
-
 import gc
 import random
 import struct

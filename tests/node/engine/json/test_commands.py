@@ -1,7 +1,5 @@
 """The JSON commands: Redis's recorded replies, what goes beyond them, and the limits."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

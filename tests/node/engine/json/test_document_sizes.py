@@ -1,7 +1,5 @@
 """Loading never enlarges a document, and a deletion adds at most the heads of two runs."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """JSON text and CBOR, valid and damaged, against Python's own parsers; the files of the peers."""
 
-from __future__ import annotations
-
 import json
 import math
 import random

@@ -1,7 +1,5 @@
 """Random paths and changes, against dicts and lists."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """FORMAT in JSON.GET and JSON.ARRPOP."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Eviction removes the keys that the policy names, and counts them exactly."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Which keys each policy evicts, on made-up data."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Expiry times: what is due, and when to look next."""
 
-from __future__ import annotations
-
 import time
 from itertools import islice
 from statistics import median

@@ -1,7 +1,5 @@
 """Keys expire in the order of their expiry times, however these were set, moved and taken back."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A table of packed records behaves as a dict does, over long random histories."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The tables of a database by slot, which take room by what there is."""
 
-from __future__ import annotations
-
 import gc
 import random
 import sys

@@ -4,8 +4,6 @@ The test steps the snapshot itself and owns the clock. So it can afford a snapsh
 tests/random/test_snapshots.py cannot.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter, deque
 from collections.abc import Callable, Iterator

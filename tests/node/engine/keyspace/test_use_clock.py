@@ -1,7 +1,5 @@
 """LRU/LFU data says what happened to a key."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

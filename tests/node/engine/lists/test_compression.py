@@ -1,7 +1,5 @@
 """list-compress-depth: a list takes less memory, and clients see no other difference."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Any

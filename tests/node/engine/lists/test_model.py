@@ -1,7 +1,5 @@
 """Lists against plain lists, over long histories: small, big, and growing from one to the other."""
 
-from __future__ import annotations
-
 import random
 from bisect import bisect
 from typing import Any

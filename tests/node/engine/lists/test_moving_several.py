@@ -1,7 +1,5 @@
 """LMOVEM and BLMOVEM, which no peer has yet, against a model."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

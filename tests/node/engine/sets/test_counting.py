@@ -1,7 +1,5 @@
 """SUNIONCARD and SDIFFCARD, which no peer has yet, against Python's sets."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a command leaves behind has the encoding that it has on the newest servers of others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """SISMEMBER's XX, which no peer has yet."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """Sets against plain ones, over long histories: in every encoding, while the limits of encodings change."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Each type keeps its promise, measured against exact counts."""
 
-from __future__ import annotations
-
 import bisect
 import math
 import random

@@ -1,7 +1,5 @@
 """Damaged payloads and chunks are refused, or give a value that can be used and saved."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Copies, events, permissions and limits of the probabilistic types."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

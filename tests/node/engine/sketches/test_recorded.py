@@ -1,7 +1,5 @@
 """Replies, payloads and chunks equal those that Redis with its module gave."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

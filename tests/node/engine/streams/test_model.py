@@ -1,7 +1,5 @@
 """Streams and their groups against plain dicts, over long histories, with other limits on the way."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Stream commands do the same whether or not they are pipelined."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

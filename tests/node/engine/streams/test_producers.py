@@ -1,7 +1,5 @@
 """Entries that producers send again are added once: for how long that is known, and who else knows it."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Streams of producers that name themselves go to Redis 8 and come from there."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -3,8 +3,6 @@ claimed by age, deleted and trimmed with respect to groups. A second node applie
 the same.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """MAXCOUNT and MAXSIZE of XREAD and XREADGROUP, which no peer has yet."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

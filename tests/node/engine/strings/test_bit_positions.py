@@ -1,7 +1,5 @@
 """BITRANGEINTARRAY, which no peer has yet, against GETBIT and BITCOUNT."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Bitmap commands do the same whether or not they are pipelined, with any offsets and sizes."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Strings as arrays of bits, against a model that is a text of ones and zeros."""
 
-from __future__ import annotations
-
 import random
 from functools import reduce
 from operator import or_

@@ -1,7 +1,5 @@
 """What is propagated for SET, DELEX and DELIFEQ that compare, and of MSETEX."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Any
 

@@ -1,7 +1,5 @@
 """HyperLogLogs against a model that is a list of registers; tests/compat compares the bytes with Redis's."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

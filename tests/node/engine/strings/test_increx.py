@@ -1,7 +1,5 @@
 """What is propagated for INCREX."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The longest common subsequence, and that it is the very one Redis finds."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Strings as numbers, and parts of strings."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """String and key commands do the same whether or not they are pipelined, expiry included."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

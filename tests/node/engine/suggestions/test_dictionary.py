@@ -1,7 +1,5 @@
 """Dictionaries of suggestions: replies beside a model, copies, files and limits."""
 
-from __future__ import annotations
-
 import math
 import random
 import struct

@@ -1,7 +1,5 @@
 """Time series beside what Redis answered and saved, and payloads that are damaged."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

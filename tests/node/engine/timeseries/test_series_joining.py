@@ -1,7 +1,5 @@
 """TS.NRANGE and TS.NREVRANGE give what TS.RANGE and TS.REVRANGE give for each key, joined by time."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

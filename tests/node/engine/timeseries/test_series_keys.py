@@ -1,7 +1,5 @@
 """What generic commands do to time series, their rules and the index of labels; effects; limits."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Random writes and reads of time series, against dicts from time to value."""
 
-from __future__ import annotations
-
 import math
 import random
 import statistics

@@ -1,7 +1,5 @@
 """TS.READ, with and without waiting."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A large query by label runs in steps, within the budget of a query."""
 
-from __future__ import annotations
-
 import pytest
 
 SERIES = 1200

@@ -1,7 +1,5 @@
 """The commands of vector sets. tests/compat compares their replies and errors with those of Redis."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any

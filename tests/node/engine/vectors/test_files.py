@@ -1,7 +1,5 @@
 """Vector sets in files and payloads: as they were, to and from Redis 8.8, and damaged ones."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Filters of VSIM: what they mean, beside a running Redis 8.8 too, and that hostile ones cost little."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

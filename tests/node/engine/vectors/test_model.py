@@ -1,7 +1,5 @@
 """Vector sets against a dict of vectors, over long histories, and how well the graph finds what is near."""
 
-from __future__ import annotations
-
 import math
 import random
 import struct

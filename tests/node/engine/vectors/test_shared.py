@@ -1,7 +1,5 @@
 """Searches in threads, while the set is changed all the time."""
 
-from __future__ import annotations
-
 import math
 import random
 import struct

@@ -1,7 +1,5 @@
 """Sorted sets against a plain dict, over long histories: small, big, and growing from one to the other."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

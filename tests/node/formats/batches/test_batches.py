@@ -1,7 +1,5 @@
 """Batches of keys against plain Python, and on damaged input."""
 
-from __future__ import annotations
-
 import random
 from array import array
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lists, sets, hashes and sorted sets as RDB values: every type code, and a real server's opinion."""
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Callable

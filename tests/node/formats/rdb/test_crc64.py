@@ -1,7 +1,5 @@
 """The checksum of RDB."""
 
-from __future__ import annotations
-
 import random
 
 import crcmod

@@ -1,7 +1,5 @@
 """EngineHandler RDB files: written, read in pieces, damaged."""
 
-from __future__ import annotations
-
 import random
 import time
 import tracemalloc

@@ -1,7 +1,5 @@
 """What only other servers can hold is named and passed over, and nothing behind it is lost."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.formats.rdb.crc64 import crc64

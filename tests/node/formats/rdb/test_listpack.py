@@ -1,7 +1,5 @@
 """Listpacks as bytes, which a list has in a file."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

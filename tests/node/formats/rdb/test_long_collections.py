@@ -1,7 +1,5 @@
 """A collection that is loaded as it arrives equals one that is loaded whole."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 

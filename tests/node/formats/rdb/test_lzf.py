@@ -1,7 +1,5 @@
 """LZF: what is compressed comes back, what is damaged is refused."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

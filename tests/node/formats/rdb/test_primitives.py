@@ -1,7 +1,5 @@
 """Lengths and strings of RDB, in every encoding."""
 
-from __future__ import annotations
-
 import tracemalloc
 from contextlib import suppress
 

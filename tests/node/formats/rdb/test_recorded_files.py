@@ -1,7 +1,5 @@
 """Files that real servers wrote, and ours loaded by a real server."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

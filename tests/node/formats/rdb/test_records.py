@@ -1,7 +1,5 @@
 """Saving and loading records, and that `node.formats.rdb` makes the same of what it reads in their place."""
 
-from __future__ import annotations
-
 import random
 import resource
 import time

@@ -1,7 +1,5 @@
 """Streams as RDB values: every version, damage, and a real server's opinion."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

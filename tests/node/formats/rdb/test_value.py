@@ -1,7 +1,5 @@
 """One value: DUMP and RESTORE payloads, and the registration of types."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import suppress

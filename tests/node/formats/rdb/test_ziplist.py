@@ -1,7 +1,5 @@
 """Small encodings of older versions as bytes."""
 
-from __future__ import annotations
-
 import struct
 from array import array
 from contextlib import suppress

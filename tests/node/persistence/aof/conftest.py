@@ -1,7 +1,5 @@
 """Nodes without sockets whose append-only file is a real one, in a directory of the test's."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

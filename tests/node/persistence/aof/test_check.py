@@ -1,7 +1,5 @@
 """check-aof: what it says, what it cuts, and what it leaves alone."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Keys of every type as commands: what they recreate, and how long a step is."""
 
-from __future__ import annotations
-
 import json
 import random
 from itertools import chain

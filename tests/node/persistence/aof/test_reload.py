@@ -1,7 +1,5 @@
 """DEBUG LOADAOF: the data set is again what the files of the AOF say."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

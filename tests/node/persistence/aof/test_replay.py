@@ -1,7 +1,5 @@
 """What a crash leaves of an AOF is loaded as far as it is whole, and nothing else is ever cut off."""
 
-from __future__ import annotations
-
 import os
 from bisect import bisect
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What is written when, what is synced when, and what happens when the disk refuses."""
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The table of states, and that CONFIG SET appendonly and a new data set go by it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """FT.AGGREGATE, against a list of dicts. Batches are small, so that a few documents make many."""
 
-from __future__ import annotations
-
 import math
 import random
 import statistics

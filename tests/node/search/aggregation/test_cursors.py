@@ -1,7 +1,5 @@
 """WITHCURSOR and FT.CURSOR."""
 
-from __future__ import annotations
-
 import pytest
 
 ROWS = [[b"n", b"%d" % number] for number in range(7)]

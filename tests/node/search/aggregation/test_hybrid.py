@@ -1,7 +1,5 @@
 """FT.HYBRID. Document `n` is at distance n from the origin, and the odd ones have the word."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

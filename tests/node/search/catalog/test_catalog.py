@@ -1,7 +1,5 @@
 """Catalogs merge in any order, and read only what is well-formed."""
 
-from __future__ import annotations
-
 import random
 from types import SimpleNamespace
 

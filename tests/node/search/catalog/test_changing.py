@@ -1,7 +1,5 @@
 """Simultaneous changes of definitions on several nodes. A seed chooses the delay of each message."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from itertools import permutations

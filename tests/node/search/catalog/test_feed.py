@@ -1,7 +1,5 @@
 """Changes of the catalog in the replication stream."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from contexts import make_context

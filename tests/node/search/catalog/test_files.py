@@ -1,7 +1,5 @@
 """A snapshot has the definitions and graphs of its first instant, whatever happens while it is read."""
 
-from __future__ import annotations
-
 import random
 import struct
 import tempfile

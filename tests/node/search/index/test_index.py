@@ -1,7 +1,5 @@
 """An index on a database of its own: what a query sees between writes, and the compiled structures."""
 
-from __future__ import annotations
-
 import math
 import random
 import struct

@@ -1,7 +1,5 @@
 """Nodes of different releases must agree on stems."""
 
-from __future__ import annotations
-
 from node.search.index.languages import language_numbers, stemmer_of
 
 # A language, then words, each with its recorded stem. Most are from Snowball's test vocabularies.

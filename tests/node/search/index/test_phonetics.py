@@ -1,7 +1,5 @@
 """PHONETIC fields, through a client."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.search.index.phonetics import PhoneticIndex, sound_of

@@ -1,7 +1,5 @@
 """Recall of HNSW fields whose vectors differ in length, or are equal."""
 
-from __future__ import annotations
-
 import random
 import struct
 from typing import Any

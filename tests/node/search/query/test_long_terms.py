@@ -1,7 +1,5 @@
 """Patterns that take seconds against one long term."""
 
-from __future__ import annotations
-
 from time import process_time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the reply of FT.SEARCH shows."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Queries → trees. The transcript's queries are replayed elsewhere, and the model checks what trees match."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import random

@@ -1,7 +1,5 @@
 """The arguments of rounds, and what FT.PROFILE and EXPLAINSCORE show of one."""
 
-from __future__ import annotations
-
 import pytest
 
 from node.base.errors import CommandError

@@ -1,7 +1,5 @@
 """FT.SEARCH with a text that was sent before, whose tree is kept."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

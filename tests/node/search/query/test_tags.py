@@ -1,7 +1,5 @@
 """Tags in quotes, with stars and with parameters."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 It opens a new connection only after a node has closed the old one, which is a symptom like any error.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Plays an event, and records its faults."""
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

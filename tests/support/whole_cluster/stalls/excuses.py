@@ -7,8 +7,6 @@ client's node or for a shard that the request needs. A wrong reply is no symptom
 A stall is no failure, so it excuses only delays. The same goes for a pause that is too short to be noticed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Imports are most of a start's cost. So this process does them once, and forks a 
 the scenario needs, while it has no threads yet. A spare waits until it is told which node to become.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import multiprocessing

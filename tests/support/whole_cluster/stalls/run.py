@@ -3,8 +3,6 @@
 It is a program, which `failures.measuring` starts in a private network.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys

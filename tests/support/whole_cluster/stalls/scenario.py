@@ -1,7 +1,5 @@
 """What a run does, and the scenario of a seed."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 from typing import Literal, NamedTuple

@@ -4,8 +4,6 @@ Every value is unique, so a reply that belongs to another request fits no model.
 each round, when it is known which writes a failover may have undone.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Two clients transfer money between accounts, with WATCH and transactions. The total never changes."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import chain
 

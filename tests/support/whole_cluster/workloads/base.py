@@ -1,7 +1,5 @@
 """What all workloads share. A workload reports a fault by a failed assertion."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A client caches what it reads, with CLIENT TRACKING. Every value that changes is invalidated."""
 
-from __future__ import annotations
-
 from waiting import wait_until
 from whole_cluster.session import RESUME_S
 from whole_cluster.workloads.base import Workload

@@ -1,7 +1,5 @@
 """Clients that hang up without reading, read late, or begin with a long request."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Plain keys: what is stored stays, what is deleted stays deleted, and SCAN finds them all."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from gossip.slots import key_slot

@@ -1,7 +1,5 @@
 """A publisher and a subscriber. Messages arrive once and in order, and no subscriber goes deaf unnoticed."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from gossip.slots import key_slot

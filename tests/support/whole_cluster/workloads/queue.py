@@ -1,7 +1,5 @@
 """A producer pushes numbered jobs, and a consumer blocks for them. Each arrives once, and in order."""
 
-from __future__ import annotations
-
 from random_commands.data_set import DataSet
 from whole_cluster.effects import Effects
 from whole_cluster.workloads.base import Workload

@@ -1,7 +1,5 @@
 """Several clients share registers, counters and lists. The history of each key must be linearizable."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Documents on all shards change. A query finds each once, with the single server's order and scores."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Random commands from the whole command table."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

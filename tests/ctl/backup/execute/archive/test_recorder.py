@@ -1,7 +1,5 @@
 """The archiver's memory while the disk is slow."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

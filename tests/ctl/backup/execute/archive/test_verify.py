@@ -1,7 +1,5 @@
 """`backup --list` and `--verify` on an archive, and what damage costs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

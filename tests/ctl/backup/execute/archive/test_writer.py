@@ -1,7 +1,5 @@
 """The writer through kills, restarts and failing disks."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

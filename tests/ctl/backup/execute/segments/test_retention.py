@@ -1,7 +1,5 @@
 """Backups and changes are removed so that what is left can be restored."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Segments on their way into a store, and out of it."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import json

@@ -1,7 +1,5 @@
 """An archive's index.json."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 

@@ -1,7 +1,5 @@
 """The rule for valid checkpoints, against a model of moving keys; their times and gaps."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field

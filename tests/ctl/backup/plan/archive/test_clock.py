@@ -1,7 +1,5 @@
 """The times of rounds while the archiver's clock jumps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Which nodes the archiver follows, and from where."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

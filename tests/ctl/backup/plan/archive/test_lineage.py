@@ -1,7 +1,5 @@
 """Lineage against a model that walks back one byte at a time."""
 
-from __future__ import annotations
-
 import json
 
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """A segment gives back exactly what was written, or an error."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import accumulate, product
 

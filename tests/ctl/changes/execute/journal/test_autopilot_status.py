@@ -1,7 +1,5 @@
 """The autopilot's reports, holds and the pause, on nodes that refuse all writes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """ctl.changes.execute.journal.journal"""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import stat

@@ -1,7 +1,5 @@
 """ctl.changes.execute.journal.lock: one ctl at a time, by a key with a lease."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from unittest.mock import AsyncMock

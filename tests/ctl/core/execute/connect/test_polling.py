@@ -1,7 +1,5 @@
 """ctl.core.execute.connect.polling"""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

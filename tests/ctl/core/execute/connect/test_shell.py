@@ -1,7 +1,5 @@
 """ctl.core.execute.connect.shell: what the error of a failed command says."""
 
-from __future__ import annotations
-
 import pytest
 
 from ctl.core.execute.connect.shell import run_shell

@@ -1,7 +1,5 @@
 """Reading a nearly full Redis must not make it evict unnoticed."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path

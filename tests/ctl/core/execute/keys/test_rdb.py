@@ -1,7 +1,5 @@
 """Files of real servers cut as node.formats.rdb reads them, and bodies of every type."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from itertools import chain
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How a node may answer ctl as a replica, and how it may break off."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 

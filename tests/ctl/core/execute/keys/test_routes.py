@@ -1,7 +1,5 @@
 """ctl.core.execute.keys.routes: commands find their node, whatever the cluster does meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl.core.execute.keys.scan: a key that exists throughout is listed, wherever its slot goes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

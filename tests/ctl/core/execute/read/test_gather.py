@@ -1,7 +1,5 @@
 """Whom it waits for, and under which address a node is known that was reached by a host name."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from socket import AF_INET, AF_INET6

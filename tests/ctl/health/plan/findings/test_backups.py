@@ -1,7 +1,5 @@
 """The age of the last backup and the archive's lag, by the clocks of the nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.core.render import json_output

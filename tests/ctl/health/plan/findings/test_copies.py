@@ -1,7 +1,5 @@
 """ctl.health.plan.findings.copies: both sides report copied nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.health.plan.check import check

@@ -1,7 +1,5 @@
 """ctl.health.plan.findings.drift: what should be the same on all nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.health.plan.findings.nodes: what check says of nodes, beside what test_check holds."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.health.plan.findings import nodes

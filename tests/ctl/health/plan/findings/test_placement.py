@@ -1,7 +1,5 @@
 """ctl.health.plan.findings.placement: what the loss of a host or a zone would cost."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from typing import Any
 

@@ -1,7 +1,5 @@
 """ctl.health.plan.findings.replication: lag, as the primary counts it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """ctl.health.plan.findings.slots: owners, open slots, keys on the wrong node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ctl.health.plan.findings import slots

@@ -1,7 +1,5 @@
 """ctl.health.plan.findings.streams: replicas that could not apply what their primaries sent."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
