@@ -14,7 +14,7 @@ JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test extended threaded slow costs counts recount soak sanitize portable macos arm peers check format bench figures package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test guarantees costly threaded slow counts recount soak sanitize portable macos arm peers check format bench figures package wheel newest lowest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
@@ -122,33 +122,29 @@ down: $(VENV)/installed
 	@if [ -e $(CLUSTER) ]; then $(BIN)/ctl cluster destroy --dir $(CLUSTER_DIR) --yes; \
 	else echo "There is no cluster to remove"; fi
 
-# CI's choices (tests/support/suite/plan.py). CHANGED lists files, with commas between them.
-SELECTION = $(SHARE:%=--share=%) $(THREADED:%=--threaded=%) $(CHANGED:%=--changed=%)
-PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10 $(SELECTION)
+PYTEST_PARALLEL = $(BIN)/python -m pytest --numprocesses $(JOBS) --no-loadscope-reorder --durations 10
 
 # Tests are compiled once, not in every process of every run.
-test extended threaded slow costs: export PYTHONDONTWRITEBYTECODE =
+test guarantees costly threaded slow: export PYTHONDONTWRITEBYTECODE =
 
 test: $(VENV)/installed-for-tests
 	@$(BYTECODE)
-	@$(PYTEST_PARALLEL) -m "not slow and not extended" $(or $(TESTS),--fixed-shares)
+	@$(PYTEST_PARALLEL) $(if $(TESTS),-m "not slow" $(TESTS),--suite quick --fixed-shares)
 
-extended: $(VENV)/installed-for-tests
-	@$(PYTEST_PARALLEL) -m "extended and not slow" $(TESTS)
+guarantees: $(VENV)/installed-for-tests
+	@$(PYTEST_PARALLEL) --suite guarantee $(TESTS)
+
+costly: $(VENV)/installed-for-tests
+	@$(PYTEST_PARALLEL) --suite costly $(TESTS)
 
 threaded: export SHOAL_WORKER_THREADS = 4
 threaded: $(VENV)/installed-for-tests
-	@$(PYTEST_PARALLEL) $(if $(TESTS),-m "not slow" $(TESTS),-m "threaded and not slow" tests/random tests/integration)
+	@$(PYTEST_PARALLEL) -m "not slow" $(or $(TESTS),tests/integration tests/random/test_copies.py tests/random/test_replies.py)
 
 # These tests keep a core busy. The installations are left to make package.
-slow costs: JOBS = auto
+slow: JOBS = auto
 slow: $(VENV)/installed-for-tests
 	@$(PYTEST_PARALLEL) -m slow --ignore tests/shoal/test_installation.py $(TESTS)
-
-# A test that is skipped would seem quick.
-costs: export SHOAL_REQUIRE_PROGRAMS = yes
-costs: $(VENV)/installed-for-tests
-	@$(PYTEST_PARALLEL) -p suite.metering --ignore tests/shoal/test_installation.py $(TESTS)
 
 counts: $(VENV)/installed-for-tests
 	@$(BYTECODE)
@@ -166,7 +162,7 @@ soak: $(VENV)/installed-for-tests
 	@$(BIN)/python -m pytest
 
 sanitize: $(VENV)/installed-for-tests
-	@SELECTION="$(SELECTION)" $(BIN)/python tests/support/sanitized.py $(TESTS)
+	@$(BIN)/python tests/support/sanitized.py $(TESTS)
 
 portable: $(VENV)/installed-for-tests
 	@VENV=$(VENV) JOBS=$(JOBS) .ci/portable $(TESTS)

@@ -21,15 +21,19 @@ import trio
 import trio.testing
 
 from internal_errors import InternalErrorCheck
+from node.base.modes import CACHE_VARIABLE
 from programs import PRIVATE_NETWORK, lacked, program, skipped_for
 from shoal.testing.forks import HASH_SEEDS, Fork, node_servers
 from waiting import TIMEOUT_S, wait_until
 
-pytest_plugins = ["suite.scheduling", "suite.selection"]
+pytest_plugins = ["suite.scheduling", "suite.suites"]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: item.nodeid.startswith("tests/node/"))  # short and busy: they fill the end
+    """The longest tests begin, and the shortest fill the end."""
+    items.sort(
+        key=lambda item: item.nodeid.startswith("tests/node/") - item.nodeid.startswith("tests/whole/")
+    )
 
 
 # --- programs of others, and free ports ---
@@ -45,14 +49,20 @@ def pytest_configure() -> None:
 
 def pytest_sessionstart(session: pytest.Session) -> None:
     session.config.pluginmanager.register(InternalErrorCheck())
-    os.environ.setdefault("SHOAL_CACHE", "yes")  # see `default_mode`
+    os.environ.pop(CACHE_VARIABLE, None)
     os.environ.setdefault(HASH_SEEDS, "2")  # so that tests notice what depends on the order of a Python set
 
 
-@pytest.fixture
-def default_mode(monkeypatch: pytest.MonkeyPatch) -> None:
-    """New nodes are durable, as a user's are. Other tests get caches, which cost less."""
-    monkeypatch.delenv("SHOAL_CACHE", raising=False)
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """New nodes have the default mode, as a user's do, unless the test is marked `cache_mode`.
+
+    A fixture that several tests share gets the mode of the first, so they all need the same mark.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        if item.get_closest_marker("cache_mode"):
+            patch.setenv(CACHE_VARIABLE, "yes")
+        return (yield)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

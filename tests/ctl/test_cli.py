@@ -228,6 +228,7 @@ def complete(command_line: str) -> list[str]:
     return [line.partition(",")[2] for line in done.stdout.splitlines()]
 
 
+@pytest.mark.costly
 def test_completion() -> None:
     assert "_ctl_completion" in CliRunner().invoke(cli, ["completion", "bash"], prog_name="ctl").output
     assert complete("ctl cl") == ["cluster"]

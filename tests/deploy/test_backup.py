@@ -17,6 +17,8 @@ from ctl.cli import cli
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def run(*words: str, **variables: str) -> str:
     result = CliRunner().invoke(cli, ["cluster", *words], env=variables)

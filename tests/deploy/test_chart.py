@@ -32,7 +32,7 @@ from node.config.table import MASTERUSER, SYSLOG_IDENT, TLS_CERT_FILE
 from programs import program
 from waiting import wait_until
 
-pytestmark = pytest.mark.needs("kubernetes/helm")
+pytestmark = [pytest.mark.costly, pytest.mark.needs("kubernetes/helm")]
 
 RELEASED = ROOT / "tests" / "fixtures" / "kubernetes" / "7ad9cb01"
 WORKLOADS = ("StatefulSet", "Deployment", "Job", "CronJob")

@@ -13,6 +13,8 @@ from node.cluster.settings import bus_port
 from node.config.table import CLUSTER_ONE_SHARD, PORT
 from programs import program
 
+pytestmark = pytest.mark.costly
+
 ROOT = Path(__file__).parents[2]
 COMBINATIONS = {
     "cluster": ["docker-compose.yml"],

@@ -27,6 +27,8 @@ import programs
 from internal_errors import reporting
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 DEPLOY = Path(__file__).parents[2] / "deploy"
 HERE = Path(__file__).parent
 DEADLINE_S = 60.0  # a machine may be shared by many

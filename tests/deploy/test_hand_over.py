@@ -9,12 +9,15 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+import pytest
 import redis
 
 from connections import fill_reserve
 from manifests import ROOT, container, shipped
 from shoal.testing import Cluster, Node
 from waiting import TIMEOUT_S, wait_until
+
+pytestmark = pytest.mark.costly
 
 
 @contextmanager

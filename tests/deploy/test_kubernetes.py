@@ -28,6 +28,8 @@ from node.config.file import load, parse_arguments
 from node.config.table import AVAILABILITY_ZONE, CLUSTER_PROXY_PORT, PORT
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 KEYS = 200
 """That client.py writes."""
 DEADLINE_S = 60.0

@@ -15,6 +15,8 @@ from manifests import memory_bytes, shipped, volume_bytes
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SCALE = 256
 BATCH = 500
 WRITE_SESSIONS = """

@@ -20,6 +20,8 @@ from node.config.file import load, parse_arguments
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 FILE = "deploy/sentinel/compose.yml"
 DEADLINE_S = 90.0
 

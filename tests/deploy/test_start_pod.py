@@ -7,10 +7,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 import redis
 
 from manifests import ROOT
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 
 @contextmanager

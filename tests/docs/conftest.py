@@ -16,11 +16,6 @@ DEADLINE_S = 600.0  # a machine may be shared by many
 BLOCK = re.compile(r"^```(sh|python)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-@pytest.fixture(autouse=True)
-def _as_for_a_reader(default_mode: None) -> None:
-    """The manual describes the default."""
-
-
 @pytest.fixture(scope="session")
 def typed() -> Callable[..., str]:
     """The lines of a page, or of one section of it, as one script for bash. Blocks that say neither `sh` nor

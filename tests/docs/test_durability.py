@@ -7,10 +7,13 @@ from itertools import count
 from pathlib import Path
 from threading import Event
 
+import pytest
 from redis.exceptions import RedisClusterException, RedisError
 
 from shoal import testing
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 PAGE = Path(__file__).parents[2] / "docs/durability.md"
 DURABLE = {"min-replicas-to-acknowledge": 1, "appendonly": "yes", "appendfsync": "always"}

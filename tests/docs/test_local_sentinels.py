@@ -4,6 +4,10 @@ import re
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.costly
+
 SERVERS, SENTINELS = "6379", "26379"
 REPLACED = (
     f"for port in $(seq {SENTINELS} $(({SENTINELS} + 2))); do "

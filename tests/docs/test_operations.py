@@ -12,6 +12,8 @@ from redis.retry import Retry
 
 from applications import Application
 
+pytestmark = pytest.mark.costly
+
 PAGE = Path(__file__).parents[2] / "docs/by-hand.md"
 MACHINES = """
 exec < <(yes)  # to whatever ctl asks

@@ -3,10 +3,13 @@
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 import redis
 
 from archiving import Archiver, as_argument
 from shoal.testing import Cluster
+
+pytestmark = pytest.mark.costly
 
 
 def test_deleted_keys_come_back_by_pattern(

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.costly
+
 ROOT = Path(__file__).parents[2]
 # As AirPlay does on a Mac. The listener ends with the shell, which holds its standard input.
 TAKE_PORT_7000 = """

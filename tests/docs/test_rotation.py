@@ -18,6 +18,8 @@ from applications import Application, takes
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 OLD, NEW = "first", "second"
 TLS = "--tls --cacert old/ca.crt --cert old/node.crt --key old/node.key"
 

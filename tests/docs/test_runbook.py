@@ -17,6 +17,8 @@ from archiving import Archiver, as_argument
 from shoal.testing import Cluster, Error
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "runbook.md").read_text()
 BLOCK = re.compile(r"^```sh\n(.*?)^```$", re.MULTILINE | re.DOTALL)

@@ -3,6 +3,10 @@
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.costly
+
 SERVER = """
 exec < <(yes)  # to whatever ctl asks
 ip link set lo up

@@ -15,6 +15,8 @@ from archiving import ArchiveFolder
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 TUTORIALS = Path(__file__).parents[2] / "docs" / "tutorials"
 DEADLINE_S = 300.0
 BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.MULTILINE | re.DOTALL)

@@ -298,6 +298,7 @@ def test_a_lock_that_expires_before_its_token_comes_is_not_acquired(redis: Redis
     assert recipe("fenced_lock").FencedLock(redis, "late", late_token).acquire() is None
 
 
+@pytest.mark.costly
 def test_a_failover_that_loses_the_lock_fences_its_holder(
     database: sqlite3.Connection, free_run: Callable[[int], int]
 ) -> None:

@@ -133,6 +133,7 @@ def test_a_stalled_node_reads_pending_messages_first(cluster: InstantCluster) ->
         assert a.core.ok
 
 
+@pytest.mark.guarantee
 def test_a_partitioned_primary_stops_before_its_successor_serves() -> None:
     """Whenever the cut comes, and whatever the nodes had heard of each other by then."""
     timeout_ms = 2_000

@@ -406,6 +406,7 @@ def test_added_lines_count_without_the_last_line_break() -> None:
     assert [change.slot for change in parse(data[:-10]).changes] == [5]
 
 
+@pytest.mark.guarantee
 @settings(max_examples=200, deadline=None)
 @given(st.data())
 def test_a_damaged_file_loads_or_is_refused(data: st.DataObject) -> None:

@@ -34,6 +34,7 @@ FAST = Settings(node_timeout_ms=2_000)
 # --- scenarios ---------------------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
     """The file says what must happen, and why."""
@@ -70,6 +71,7 @@ def test_a_trace_that_differs_is_shown() -> None:
 # --- one after the other -----------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee
 def test_five_replicas_are_elected_one_after_the_other() -> None:
     """Each new primary dies at once, before any sibling has got its stream: their data are the shard's."""
     cluster = Cluster(4, 18, FAST)
@@ -90,6 +92,7 @@ def owner_of_slot_0(cluster: Cluster) -> int:
 # --- random faults -----------------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("seed", slow_after(6, range(FIRST_SEED, END_SEED)), ids="seed-{}".format)
 def test_random_faults(seed: int) -> None:
     """Six nodes with a replica each, or nine with two: rules hold at all times, and all ends well."""
@@ -102,6 +105,7 @@ def test_random_faults_while_slots_move(seed: int) -> None:
     play(seed, 6, 1, chaos_ms=30_000, moves=True)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("seed", [105, 112, 123], ids="seed-{}".format)
 def test_disks_that_forget_lose_no_replicated_key(seed: int) -> None:
     """After a power failure nodes.conf may be some versions old: what nodes have claimed, others know."""
@@ -115,6 +119,7 @@ def test_many_disks_that_forget_lose_no_replicated_key(seed: int) -> None:
     play(seed, node_count, replicas, chaos_ms=30_000, moves=True, keys=replicas == 1, disks_forget=True)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("seed", slow_after(1, [1000, 1001]), ids="seed-{}".format)
 def test_random_faults_among_thirty_nodes(seed: int) -> None:
     play(seed, 30, 1, chaos_ms=8_000)
@@ -147,6 +152,7 @@ def test_two_hundred_nodes_replace_five_primaries() -> None:
 DIGEST_SCRIPT = "from gossip.testing.chaos import play; print(play(7, 6, 1, 20_000).digest)"
 
 
+@pytest.mark.guarantee
 def test_a_seed_determines_the_run() -> None:
     """Byte for byte and in another process too, where hashes of texts and addresses differ."""
     here = play(7, 6, 1, chaos_ms=20_000).digest
@@ -286,6 +292,7 @@ def test_checker_detects_a_cluster_that_has_not_converged(
 # --- crashes at every point --------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("number", [1, 2, 4], ids=["old-primary", "voter", "replica"])
 def test_a_crash_between_any_two_effects_of_a_failover_does_no_harm(number: int) -> None:
     """The node dies before its first, second, … effect of a manual failover; all recovers each time."""

@@ -54,6 +54,7 @@ def failover_ms(shards: int, replicas: int, voters: list[int], witnesses: int) -
     return median(map(once, range(3)))
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(("replicas", "witnesses"), [(1, 1), (2, 0)])
 def test_one_and_two_shards_fail_over_as_fast_as_three(replicas: int, witnesses: int) -> None:
     three_ms = failover_ms(3, replicas, [], 0)
@@ -72,6 +73,7 @@ LAYOUTS = {  # shards, replicas, witnesses, voters, and the nodes of each zone
 }
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("fault", ["partition", "power"])
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_any_one_zone_may_be_lost(layout: str, fault: str) -> None:
@@ -108,6 +110,7 @@ def test_a_rebooted_primary_that_was_accepted_is_no_copy_after_a_partition() -> 
 # --- faults during changes ---------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("seed", slow_after(7, range(140)), ids="seed-{}".format)
 def test_random_faults_while_the_voters_change(seed: int) -> None:
     play(seed)

@@ -76,6 +76,7 @@ def shard(cluster: InstantCluster) -> list[Resident]:
 # failover
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("settings", [SETTINGS, DURABLE], ids=["ordinary", "durable"])
 def test_one_shard_fails_over_as_fast_as_three_and_repeatedly(cluster: InstantCluster, settings) -> None:
     three = InstantCluster()

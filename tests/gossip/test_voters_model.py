@@ -9,11 +9,13 @@ from spin import violation
 MODEL = Path(__file__).with_name("voters.pml")
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("claim", ["AGREEMENT", "ELECTIONS", "ENROLMENT", "LEASE"])
 def test_the_property_holds(tmp_path: Path, claim: str) -> None:
     assert not violation(MODEL, tmp_path, claim)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("claim", "switch"),
     [

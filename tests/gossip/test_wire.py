@@ -276,6 +276,7 @@ messages: st.SearchStrategy[Message] = st.one_of(
 quick = settings(max_examples=150, deadline=None)
 
 
+@pytest.mark.guarantee
 @quick
 @given(messages)
 def test_what_is_encoded_decodes_to_the_same(message: Message) -> None:
@@ -313,6 +314,7 @@ def test_a_mutated_frame_decodes_or_is_a_wire_error(message: Message, data: st.D
         assert decode(encode(decoded)) is not None
 
 
+@pytest.mark.guarantee
 @quick
 @given(st.lists(messages, max_size=3), st.data())
 def test_messages_do_not_depend_on_how_the_stream_is_cut(sent: list[Message], data: st.DataObject) -> None:

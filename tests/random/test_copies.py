@@ -41,6 +41,7 @@ def written(*lines: str) -> list[Turn]:
     return [Turn(PATIENT, [line.encode().split() for line in lines])]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("kind", "config", "commands_by_default", "share"),
     [
@@ -68,6 +69,7 @@ def test_copies_are_equal_after_random_commands(
             report_count(sum(len(turn.requests) for turn in sent))
 
 
+@pytest.mark.costly
 def test_copies_of_search_indexes_are_equal(standalone: Search) -> None:
     """The first seeds have other families."""
     seed = list(FAMILIES).index("search")

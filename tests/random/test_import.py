@@ -104,6 +104,7 @@ def _state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
 
 
+@pytest.mark.costly
 def test_one_seed(target: Side) -> None:
     run_seeds(range(1, 2), "shoal", 0, target)
 

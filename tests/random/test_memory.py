@@ -99,6 +99,7 @@ def pair() -> Iterator[Pair]:
         yield Pair(servers)
 
 
+@pytest.mark.costly
 def test_the_rules_hold_for_random_commands(pair: Pair, report_count: Callable[[int], None]) -> None:
     for seed in seeds(len(FAMILIES) * STEPS_PER_SEED, STEPS_PER_SEED, 0.02):
         pair.reset(seed)
@@ -116,6 +117,7 @@ def test_the_rules_hold_for_random_commands(pair: Pair, report_count: Callable[[
         report_count(len(requests))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_rules_hold_for_many_similar_keys(pair: Pair, kind: str) -> None:
     for seed in seeds(ELEMENTS, ELEMENTS, 0.02):

@@ -19,6 +19,7 @@ COMMANDS_PER_SEED = 100_000
 SEEDS = [*FIXED_SEEDS, *seeds(6 * COMMANDS_PER_SEED, COMMANDS_PER_SEED)]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", slow_after(len(FIXED_SEEDS), SEEDS))
 def test_no_verb_does_harm(seed: int, tmp_path: Path) -> None:
     run(choose(seed), tmp_path)

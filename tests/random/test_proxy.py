@@ -60,6 +60,7 @@ def test_replies_equal_those_of_the_owner(
         report_count(sum(map(len, steps)))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("workers", ["1", "3"])
 @pytest.mark.parametrize("prefix", [b"{tag}", b""], ids=["one slot", "many slots"])
 def test_no_command_ends_a_node(
@@ -79,6 +80,7 @@ def test_no_command_ends_a_node(
         servers.close()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("workers", ["1", "3"])
 def test_transactions_and_pipelines_across_shards_equal_those_of_one_server(
     workers: str, report_count: Callable[[int], None]

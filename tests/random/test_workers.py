@@ -78,6 +78,7 @@ def data_of(node: Node) -> DataSet:
     return data_set
 
 
+@pytest.mark.costly
 def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:
@@ -98,6 +99,7 @@ def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
                 loaded.check_health()
 
 
+@pytest.mark.costly
 def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:
@@ -119,6 +121,7 @@ def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
             report_count(crowd.count)
 
 
+@pytest.mark.costly
 def test_valkey_as_a_replica_has_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:

@@ -24,7 +24,7 @@ GOOD = "def answer():\n    return 42\n"
 NO_HEADER = 'cdef extern from "no_such_header.h":\n    int answer()\n'
 NO_CYTHON = "def answer(:\n"
 
-pytestmark = pytest.mark.needs("gcc")
+pytestmark = [pytest.mark.costly, pytest.mark.needs("gcc")]
 
 Build = Callable[..., subprocess.CompletedProcess[str]]
 

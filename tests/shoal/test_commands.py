@@ -12,6 +12,8 @@ import trio
 from ctl.local.execute.versions import version_of
 from node.base.version import REDIS_VERSION, SHOAL_VERSION
 
+pytestmark = pytest.mark.costly
+
 BIN = Path(sys.executable).parent
 
 

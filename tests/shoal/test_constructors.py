@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.costly
+
 ROOT = Path(__file__).parents[2]
 PARAMETERS_MAX = 5  # of an __init__, without self
 ARGUMENTS_MAX = 7  # of a call of any class: dataclasses, named tuples and compiled classes too

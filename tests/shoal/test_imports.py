@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.costly
+
 REPORT = "import atexit, sys; atexit.register(lambda: print('modules:', *sys.modules))\n"
 NODE = """
 import os

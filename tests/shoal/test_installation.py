@@ -245,7 +245,6 @@ def test_an_installed_shoal_serves_a_cluster(
 
 @pytest.mark.slow
 @pytest.mark.needs("node", "npm", "redis-cli")
-@pytest.mark.usefixtures("default_mode")
 def test_applications_do_their_jobs_through_one_address(scratch: Path, tmp_path: Path) -> None:
     project = shutil.copytree(Path(__file__).with_name("applications"), tmp_path / "project")
     pins = tmp_path / "constraints.txt"  # Celery pins an older dateutil, which Shoal accepts too

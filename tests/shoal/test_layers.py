@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.costly
+
 LAYERS = Path(__file__).parents[2] / ".ci" / "layers"
 CONTRACT = """
 [tool.importlinter]

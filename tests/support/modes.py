@@ -1,4 +1,4 @@
-"""Options of `create` and `simulate` for the variants of the durable mode. They override SHOAL_CACHE."""
+"""Options of `create` and `simulate` for the variants of the durable mode."""
 
 WITH_A_REPLICA = ("--node-option=cache=no", "--node-option=min-replicas-to-acknowledge=1")
 """Every write waits for a replica."""

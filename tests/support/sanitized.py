@@ -28,7 +28,6 @@ import pytest
 
 from programs import program
 from shoal.testing.forks import NODE_PYTHON
-from suite.costs import EXTENDED_S
 
 ROOT = Path(__file__).parents[2]
 BUILT = ROOT / "build" / "sanitized"
@@ -181,7 +180,6 @@ def _build(sanitizer: str, modules: Sequence[str]) -> None:
 def _passes(sanitized: Sanitized, python: Path | str, tests: list[str], **variables: str) -> bool:
     command = [python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto"]
     command += ["--max-worker-restart", "0"]  # a new worker would repeat the test, and its report
-    command += [f"--costly={EXTENDED_S}", *os.environ.get("SELECTION", "").split()]
     failed = subprocess.run([*command, *tests], cwd=ROOT, env=os.environ | variables, check=False).returncode
     if reports := sanitized.reports():
         print(reports, flush=True)

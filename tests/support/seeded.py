@@ -1,4 +1,4 @@
-"""Splits a test's seeds between `make test` and the slow shares."""
+"""Splits a test's seeds between its own suite and the slow one."""
 
 from collections.abc import Iterable
 

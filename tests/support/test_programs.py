@@ -44,6 +44,7 @@ def test_a_mark_does_the_same(request: pytest.FixtureRequest) -> None:
         conftest.pytest_runtest_setup(request.node)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("required", "status", "summary"), [("", 0, "2 skipped"), ("yes", 1, "1 failed, 1 skipped")]
 )

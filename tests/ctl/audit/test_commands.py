@@ -12,6 +12,8 @@ from programs import program
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def changes(ctl: Any, kind: str, status: int = 0) -> list[dict[str, Any]]:
     return [each for each in ctl.json("audit", status=status)["changes"] if each["kind"] == kind]

@@ -20,6 +20,8 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 PATIENT = {"cluster-node-timeout": 15_000}
 ONCE = ("--once", "--yes")
 

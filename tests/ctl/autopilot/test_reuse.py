@@ -9,6 +9,8 @@ from ctl.autopilot.plan.discovery import choose_cluster
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def test_a_spare_that_claims_a_few_slots_is_not_a_second_cluster(clusters: Any) -> None:
     ours = clusters.build(*clusters.three_shards())

@@ -6,6 +6,8 @@ from typing import Any
 import pytest
 from redis import Redis
 
+pytestmark = pytest.mark.costly
+
 MIB = 1024 * 1024
 
 

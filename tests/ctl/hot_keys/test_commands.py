@@ -30,6 +30,7 @@ def load(port: int) -> Iterator[None]:
         thread.join()
 
 
+@pytest.mark.costly
 def test_the_keys_that_cost_most_are_found(made: Any) -> None:
     owner = made.cluster.nodes[0]
     with Redis(port=owner.port) as client:

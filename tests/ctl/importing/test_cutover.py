@@ -22,6 +22,8 @@ from ctl.snapshot import parse_info
 from shoal.testing import Cluster, Node
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 SERVERS = ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
 CLUSTERS = ["redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
 

@@ -11,6 +11,8 @@ from redis import Redis
 from node.formats.rdb.file import RdbWriter
 from shoal.testing import Cluster
 
+pytestmark = pytest.mark.costly
+
 MODULE = str(Path(__file__).parents[3] / "deploy" / "modules" / "cas.py")
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 1 end)"
 

@@ -14,6 +14,7 @@ from small_clusters import Create, send
 from waiting import wait_until
 
 
+@pytest.mark.costly
 def test_the_source_is_checked_again_after_the_question(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:

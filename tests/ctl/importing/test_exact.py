@@ -15,6 +15,8 @@ from shoal import testing
 from waiting import wait_until
 from wire import packed
 
+pytestmark = pytest.mark.costly
+
 LIBRARY = "#!lua name=gone\nredis.register_function('f', function() end)"
 
 

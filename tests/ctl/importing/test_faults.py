@@ -24,6 +24,8 @@ from shoal import testing
 from waiting import wait_until
 from wire import packed
 
+pytestmark = pytest.mark.costly
+
 HOUR_MS = 3_600_000
 KEEPING = ("--replace", "--leftovers", "keep")
 HOSTED = ("--scan", "--source-user", "hosted", "--source-password", "secret")

@@ -13,6 +13,8 @@ from redis.cluster import RedisCluster
 from connections import shut_down
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SERVERS = ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
 
 

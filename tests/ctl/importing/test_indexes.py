@@ -14,6 +14,8 @@ from shoal.testing import Cluster
 from transcripts import RECORDINGS, parsed
 from wire import Wire
 
+pytestmark = pytest.mark.costly
+
 
 class Caller(Wire):
     def __call__(self, *args: Any) -> Any:

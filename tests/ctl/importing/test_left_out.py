@@ -13,6 +13,8 @@ from ctl.importing.execute import live as import_live
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 CODE = """#!lua name=greetings
 redis.register_function('greet', function(keys) return 'hello' end)
 """

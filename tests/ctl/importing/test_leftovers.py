@@ -16,6 +16,8 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 CUTOVER = ("--cutover", "--replace")
 
 

@@ -18,6 +18,8 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 BACKLOG_BYTES = 16_384
 SMALL_BACKLOG = {**SYNC_AT_ONCE, "repl-backlog-size": BACKLOG_BYTES}
 

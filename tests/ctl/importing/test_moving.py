@@ -17,6 +17,8 @@ from rdb_files import of_keydb
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("cli", ["redis-cli", "valkey-9/valkey-cli"])
 def test_a_snapshot_from_standard_output_is_imported(

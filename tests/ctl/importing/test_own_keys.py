@@ -17,6 +17,8 @@ from node.resp.client import LinkError
 from programs import program
 from shoal import testing
 
+pytestmark = pytest.mark.costly
+
 
 class Race:
     """A live import, during which the source and a client of the cluster write at chosen points."""

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 import trio
 
 from ctl.backup.plan.selection import EVERYTHING
@@ -12,6 +13,7 @@ from ctl.snapshot import Address
 from shoal.testing import Cluster
 
 
+@pytest.mark.costly
 def test_concurrent_pings_do_not_look_like_reset_statistics() -> None:
     async def flushed_node(node: Any) -> Address | None:
         async with Fleet(Credentials()) as fleet:

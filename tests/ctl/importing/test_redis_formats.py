@@ -9,6 +9,8 @@ import redis
 from composed import CHINESE, indexes, rdb, series, templated
 from node.resp.client import encode_command
 
+pytestmark = pytest.mark.costly
+
 
 def test_templates_series_and_indexes_arrive(target: Any, tmp_path: Path) -> None:
     path, node = tmp_path / "dump.rdb", target.cluster.nodes[0]

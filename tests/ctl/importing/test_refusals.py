@@ -13,6 +13,8 @@ from live_imports import SYNC_AT_ONCE, Import, Side, started
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() end)"
 AT_SOURCE = ("--source-user", "limited", "--source-password", "secret")
 AT_TARGET = ("--user", "limited", "--password", "secret")

@@ -9,6 +9,8 @@ from ctl.importing.execute.live import SyncSession
 from live_imports import SYNC_AT_ONCE, Import, started
 from shoal import testing
 
+pytestmark = pytest.mark.costly
+
 DURABLE = {
     **SYNC_AT_ONCE, "appendonly": "yes", "appendfsync": "no", "cluster-node-timeout": 60_000,
     "min-replicas-to-acknowledge": 1, "min-replicas-acknowledge-timeout": 60_000,

@@ -13,6 +13,8 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SLOT = key_slot(b"a")
 
 

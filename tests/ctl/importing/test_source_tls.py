@@ -10,6 +10,8 @@ from ctl.verify.execute.side import ClusterReader
 from live_imports import SYNC_AT_ONCE
 from shoal.testing import Cluster, Node, Tls
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def provider(tmp_path_factory: pytest.TempPathFactory) -> Path:

@@ -19,6 +19,8 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def sides() -> Iterator[tuple[Side, Side]]:

@@ -18,6 +18,8 @@ from programs import program
 from transcripts import RECORDINGS, payloads
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 REDIS, VALKEY = "redis-8/redis-server", "valkey-9/valkey-server"
 
 

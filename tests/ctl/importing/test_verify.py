@@ -23,6 +23,8 @@ from rdb_files import alternating_databases
 from shoal.testing import Cluster, Node, Server
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 STREAM = "XADD @ 1-1 f v; XADD @ 2-1 f v; XGROUP CREATE @ g 0; XCLAIM @ g c 0 1-1 TIME 5 RETRYCOUNT 1 FORCE"
 PLANTED = {  # key: the commands on both sides, those in the cluster alone, and the kind of difference
     "missing": ("SET @ a", "DEL @", "missing"),

@@ -4,11 +4,14 @@ import random
 import shlex
 from typing import Any
 
+import pytest
 from redis import Redis
 
 from json_documents import document
 from rare_words import FILL_WITH_RARE_WORDS
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 
 def test_compressed_strings_fit_again_only_where_they_are_compressed(ctl: Any, free_run, tmp_path) -> None:

@@ -23,6 +23,8 @@ from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
 from json_documents import document
 from programs import program
 
+pytestmark = pytest.mark.costly
+
 SERVERS = {"redis": "redis-8/redis-server", "valkey": "valkey-9/valkey-server"}
 HOSTILE = b"[red]\x1b[2J\n\xff<b>:{b}"
 ESCAPED = r"[red]\x1b[2J\n\xff<b>:"

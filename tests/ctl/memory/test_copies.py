@@ -9,6 +9,8 @@ from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SKIPPING_INDEX = ("FT.CREATE", "i", "SKIPINITIALSCAN", "SCHEMA", "t", "TEXT")
 
 

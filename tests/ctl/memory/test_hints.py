@@ -11,6 +11,8 @@ from redis import Redis
 from gossip.slots import key_slot
 from small_clusters import Create
 
+pytestmark = pytest.mark.costly
+
 KEYS = 550
 MOVE = ("reshard", "--slot", str(key_slot(b"a")), "--yes", "--to")
 

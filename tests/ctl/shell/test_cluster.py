@@ -8,6 +8,8 @@ import pytest
 from programs import server_program
 from shoal.testing import Cluster
 
+pytestmark = pytest.mark.costly
+
 PEERS = ("redis-server", "redis-8/redis-server", "valkey-9/valkey-server")
 
 

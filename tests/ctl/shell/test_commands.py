@@ -11,6 +11,8 @@ from programs import program
 from shoal.testing import Cluster, Node, Tls
 from waiting import TIMEOUT_S
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_raw_output_is_that_of_redis_cli(shell, shoal_node, protocol):

@@ -7,6 +7,8 @@ from node.base.quoting import quote
 from shoal.testing import Cluster, Node
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def test_a_new_node_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_cluster):
     first, second = (shoal_cluster.start_node() for _ in range(2))

@@ -9,6 +9,8 @@ from ctl.snapshot import Address
 from gossip.slots import key_slot
 from shoal.testing import Cluster
 
+pytestmark = pytest.mark.costly
+
 TRANSACTION = "MULTI; INCR a; INCR b; EXEC"
 IMPORTS = "MULTI; HIMPORT SET {a}h s 1; HIMPORT SET {b}h s 2; EXEC; HGETALL {a}h; HIMPORT SET {b}h s 3"
 

@@ -11,6 +11,8 @@ from node.base.quoting import quote
 from random_commands import Generator
 from random_commands.table import FAMILIES
 
+pytestmark = pytest.mark.costly
+
 LEFT_OUT = re.compile(rb"EVAL|FCALL|MULTI|WATCH|SELECT|SWAPDB|MOVE|COPY|SORT|CONFIG").match
 """A cluster may refuse these in part, or they would outlast the test."""
 UNEQUAL = re.compile(rb"RAND|TTL|TIME|SCAN|INFO|HELLO|DUMP|MEMORY|OBJECT|HYBRID|PROFILE").search

@@ -2,7 +2,11 @@
 
 import os
 
+import pytest
+
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 CTRL_C, CTRL_D, UP = "\x03", "\x04", "\x1b[A"
 

@@ -9,6 +9,8 @@ import pytest
 
 from modes import WITH_A_REPLICA
 
+pytestmark = pytest.mark.costly
+
 QUICK = ("--node-timeout", "2000")
 DURABLE = " ".join(WITH_A_REPLICA)
 

@@ -14,6 +14,8 @@ from ctl.simulate.plan.scenario import SimulationOptions, plan_scenario
 from modes import OR_ALONE, WITH_A_REPLICA
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 THREE = " ".join(("--nodes 3 --replicas 2", *WITH_A_REPLICA))
 TWO = " ".join(("--nodes 2 --witness", *WITH_A_REPLICA))
 ALONE = " ".join(("--nodes 2 --witness", *OR_ALONE))

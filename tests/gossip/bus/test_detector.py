@@ -32,6 +32,7 @@ def test_every_member_is_pinged_within_half_the_node_timeout(cluster: InstantClu
                 assert silence_ms <= SETTINGS.node_timeout_ms // 2 + 1, (node.id, member)
 
 
+@pytest.mark.guarantee
 def test_one_heartbeat_round_covers_all_members_due_soon(cluster: InstantCluster) -> None:
     nodes = cluster.cluster(9, settings=SETTINGS.replace(node_timeout_ms=3_000))
     a = nodes[0]
@@ -48,6 +49,7 @@ def test_one_heartbeat_round_covers_all_members_due_soon(cluster: InstantCluster
     assert len(set(map(id, pings))) <= len(pings) / 2
 
 
+@pytest.mark.guarantee
 def test_a_round_of_heartbeats_has_an_end(cluster: InstantCluster) -> None:
     """The answers come at once, and clients wait for them."""
     cluster.form(30, 0, SETTINGS.replace(node_timeout_ms=3_000))

@@ -180,6 +180,7 @@ def test_an_original_that_restarts_is_accepted_again(cluster: InstantCluster) ->
     assert twin.core.copies.is_copy
 
 
+@pytest.mark.guarantee
 def test_an_old_address_is_not_reserved_forever(cluster: InstantCluster) -> None:
     """What comes back long after the node has moved are its old files."""
     stopped = cluster.cluster(3, 1)

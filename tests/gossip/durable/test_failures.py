@@ -457,6 +457,7 @@ def keeps_copies(cluster: DurableCluster, for_ms: int) -> bool:
     return not cluster.advance_until(lambda: cluster.core(1).record.copies != copies, for_ms, step_ms=10)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("client_pause_ms", [50, 2_000])
 def test_a_slow_replica_stays_out_of_the_record_until_it_keeps_pace(client_pause_ms: int) -> None:
     cluster = formed()
@@ -477,6 +478,7 @@ def test_a_slow_replica_returns_when_it_is_needed(may_shrink: bool) -> None:
     assert keeps_copies(cluster, 2 * LONG_MS)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     "ranges_ms", [((0, 0), (100, 190)), ((300, 600), (300, 600)), ((0, 250), (0, 250))], ids=str
 )
@@ -536,6 +538,7 @@ def test_a_paused_primary_refuses_no_client_while_it_awaits_the_winners_claim(is
     cluster.recover()
 
 
+@pytest.mark.guarantee
 def test_a_forgotten_node_brings_back_no_record_from_before_redis_rule() -> None:
     cluster = formed(2, 1, voters=(1, 2, 4))
     for _ in range(4):  # its record gets a high version

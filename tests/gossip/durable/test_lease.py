@@ -29,16 +29,19 @@ def messages_while_busy(cluster: DurableCluster) -> int:
     return sent[MessageType.MODULE] - before
 
 
+@pytest.mark.guarantee
 def test_a_busy_primary_asks_no_voter(cluster: DurableCluster) -> None:
     assert messages_while_busy(cluster) <= 2
 
 
+@pytest.mark.guarantee
 def test_without_its_replica_it_asks_only_a_majority(cluster: DurableCluster) -> None:
     cluster.pause(4)
     cluster.advance(20_000)
     assert SECONDS * 5 <= messages_while_busy(cluster) <= SECONDS * (5 * 2 + 10), "and it polls the replica"
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("voter", [2, 3, 4, 5])
 def test_a_hung_voter_or_replica_interrupts_no_lease(cluster: DurableCluster, voter: int) -> None:
     life = cluster.lives[1]

@@ -16,6 +16,7 @@ def slow(*cases: str) -> list[object]:
     return [pytest.param(case, marks=pytest.mark.slow) for case in cases]
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     "case",
     [
@@ -37,6 +38,7 @@ def test_the_invariant_holds(tmp_path: Path, case: str) -> None:
     assert not check(case, tmp_path)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     "case",
     [

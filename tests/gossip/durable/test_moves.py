@@ -49,6 +49,7 @@ def cut_all_power(cluster: DurableCluster) -> None:
         cluster.power_off(number)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("state", MoveState)
 @pytest.mark.parametrize("fault", [kill_source_and_isolate_target, kill_target, cut_all_power])
 def test_the_sources_record_decides(fault: Callable[[DurableCluster], None], state: MoveState) -> None:

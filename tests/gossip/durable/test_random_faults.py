@@ -9,6 +9,7 @@ from gossip.testing.durable.chaos import Theme, play
 from gossip.testing.durable.ledger import Ledger
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("seed", range(2 * len(Theme)))
 def test_nothing_is_lost_and_no_shard_is_stuck(seed: int) -> None:
     assert play(seed).ledger.written_ms

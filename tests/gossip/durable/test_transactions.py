@@ -129,6 +129,7 @@ def test_the_ledger_finds_a_write_of_an_aborted_transaction() -> None:
         ledger.check_whole(bits)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("theme", list(Theme))
 def test_the_default_cluster_loses_nothing(theme: Theme) -> None:
     assert play(1, theme, is_default=True).ledger.written_ms

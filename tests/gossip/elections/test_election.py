@@ -347,6 +347,7 @@ def test_no_failover_means_no_candidate(cluster: InstantCluster) -> None:
     assert b.sees(replica).no_failover
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("wanted", [0, 1], ids=["ordinary", "durable"])
 @pytest.mark.parametrize("mode", [FailoverMode.FORCE, FailoverMode.TAKEOVER])
 def test_a_replica_that_knows_it_lacks_writes_is_not_a_candidate(

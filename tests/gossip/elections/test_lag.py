@@ -62,6 +62,7 @@ def test_a_primary_that_returns_in_time_keeps_its_writes(lag: str, end: str, see
     assert life.host.has(history, offset)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("is_killed_first", [False, True])
 @pytest.mark.parametrize(
     ("node", "away", "for_ms"),

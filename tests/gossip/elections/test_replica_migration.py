@@ -1,5 +1,7 @@
 """Replica migration: the specification's "Replica migration" and its algorithm."""
 
+import pytest
+
 from gossip.admin import SlotAction
 from gossip.effects import FollowPrimary
 from gossip.testing.instant import SETTINGS, InstantCluster, Resident
@@ -30,6 +32,7 @@ def test_the_spare_replica_with_the_smallest_id_goes_to_the_orphan(cluster: Inst
     assert other.me.primary is other.sees(rich)
 
 
+@pytest.mark.guarantee
 def test_the_migration_barrier_keeps_replicas_with_their_primary(cluster: InstantCluster) -> None:
     """cluster-migration-barrier: how many working replicas must stay."""
     _, replicas, rich = orphaned(cluster, migration_barrier=2)

@@ -81,6 +81,7 @@ def crash_with_old_snapshot(cluster: Cluster, number: int, age_ms: int) -> None:
     cluster[number].offset_on_disk -= age_ms
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("seed", slow_after(1, SEEDS))
 @pytest.mark.parametrize(("replicas", "do_replicas_restart"), [(1, False), (1, True), (2, False), (2, True)])
 def test_the_newest_data_wins_after_a_restart(seed: int, replicas: int, do_replicas_restart: bool) -> None:

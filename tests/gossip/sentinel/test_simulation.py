@@ -21,11 +21,13 @@ def _play_all(seeds: range) -> None:
         play(seed)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("first", slow_after(1, range(FIRST_SEED, END_SEED, _PORTION)))
 def test_one_leader_an_epoch_and_one_primary_at_the_end(first):
     _play_all(range(first, min(first + _PORTION, END_SEED)))
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(("pause", "limit_ms"), [(False, 400), (True, 5_500)])
 def test_a_primary_is_replaced_once_and_quickly(pause, limit_ms):
     """down-after-milliseconds is 5000."""

@@ -15,8 +15,6 @@ from programs import program
 from shoal import testing
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.usefixtures("default_mode")
-
 CHECK = [sys.executable, "-m", "ctl.cli", "cluster", "check", "--json", "--addr"]
 
 

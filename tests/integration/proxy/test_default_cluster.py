@@ -15,7 +15,7 @@ WRITERS = 4
 
 
 @pytest.fixture
-def cluster(default_mode):
+def cluster():
     with Cluster(proxy=True) as started:
         yield started
 

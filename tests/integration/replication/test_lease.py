@@ -8,8 +8,6 @@ from gossip.messages import MessageType
 from shoal.testing import Cluster, Error
 from waiting import wait_until
 
-pytestmark = pytest.mark.usefixtures("default_mode")
-
 CONFIG = {"enable-debug-command": "yes", "cluster-node-timeout": 60_000}
 
 

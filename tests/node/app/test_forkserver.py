@@ -62,6 +62,7 @@ def answers(file: Path) -> bool:
         return False
 
 
+@pytest.mark.costly
 def test_each_is_a_node_of_its_own(forking: Forking, files: list[Path]) -> None:
     pids = pids_of(forking)
     assert forking.stdin is not None
@@ -81,6 +82,7 @@ def test_each_is_a_node_of_its_own(forking: Forking, files: list[Path]) -> None:
         wait_until(lambda pid=pid: is_gone(pid))  # type: ignore[misc]
 
 
+@pytest.mark.costly
 def test_no_node_starts_if_the_launcher_exits_first(forking: Forking, files: list[Path]) -> None:
     pids = pids_of(forking)
     assert forking.stdin is not None

@@ -27,6 +27,7 @@ def rename(module: Path) -> None:
     module.rename(module.with_name(f"{module.name.partition('.')[0]}.cpython-39-x86_64-linux-gnu.so"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("damage", "name", "reason"),
     [
@@ -52,6 +53,7 @@ def test_a_missing_module(damage: Callable[[Path], None], name: str, reason: str
     assert line.endswith("Install Shoal again (in a clone: make clean up)")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("damage", "reason"),
     [

@@ -36,6 +36,7 @@ def test_usage_grows_with_the_value_and_with_an_expiry(client):
     assert 10_000 < client.call("MEMORY", "USAGE", "k") < 10_300
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("add", "args"),
     [(b"RPUSH", 1), (b"SADD", 1), (b"HSET", 2), (b"ZADD", 2), (b"XADD", 3)],
@@ -52,6 +53,7 @@ def test_usage_is_near_what_a_collection_takes(client, add, args):
     assert client.call("MEMORY", "USAGE", "k") == pytest.approx(taken, rel=0.5)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "request_",
     [

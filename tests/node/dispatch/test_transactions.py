@@ -104,6 +104,7 @@ _REFUSED = b"-EXECABORT Transaction discarded because of: "
 _RULES_CHANGED = b"*3\r\n-NOPERM ACLs rules changed between"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("between", "outcomes"),
     [

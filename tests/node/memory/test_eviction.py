@@ -321,6 +321,7 @@ def test_the_time_over_the_limit_is_reported(client, limit):
     assert client.node.eviction.exceeded_s > 0
 
 
+@pytest.mark.costly
 def test_garbage_of_scripts_evicts_nothing(client, monkeypatch):
     """Nor does what they hold refuse a write."""
     client.call("SET", "k", "v")

@@ -27,6 +27,7 @@ def samples(node) -> dict[tuple[str, str], float]:
     return found
 
 
+@pytest.mark.costly
 def test_values_are_those_of_info(client, node):
     client.call("SET", "a", 1, "EX", 100)
     client.call("SET", "b", "v" * 20_000_000)
@@ -74,6 +75,7 @@ def exported(node) -> set[str]:
     return {line.split()[2] for line in "".join(node.metrics()).splitlines() if line.startswith("# TYPE")}
 
 
+@pytest.mark.costly
 def test_alerts_name_only_what_is_exported(client, node, tmp_path):
     """By a replica, or by the node of a cluster."""
     expressions = re.findall(r"expr: (.*)", (GRAFANA / "alerts.yml").read_text())

@@ -61,6 +61,7 @@ async def keys_read(snapshot: Snapshot) -> list[tuple[Any, ...]]:
     return keys_in(b"".join(pieces))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(4))
 async def test_tables_may_grow_shrink_and_move_between_any_two_steps(
     context: NodeContext, snapshots: Snapshots, monkeypatch: pytest.MonkeyPatch, seed: int

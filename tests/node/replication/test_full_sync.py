@@ -40,6 +40,7 @@ async def test_introduces_itself(node: Node, primary: Any) -> None:
     assert await conversation.request() == [b"PSYNC", b"?", b"-1"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("marked", [False, True])
 @pytest.mark.parametrize("piece", [1, 7, 100_000])
 @pytest.mark.parametrize("way", ["disabled", "on-empty-db", "swapdb", "flushdb", "flush-before-load"])

@@ -246,6 +246,7 @@ class TestSpill:
         assert len(warnings) == 1
         assert os.strerror(errno.EIO) in warnings[0]
 
+    @pytest.mark.costly
     @pytest.mark.parametrize("seed", range(3))
     async def test_each_replica_gets_the_stream_at_any_pace(
         self,

@@ -144,6 +144,7 @@ def test_cyclic_and_deep_replies(client: Any) -> None:
     assert run(client, "return 1") == 1
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("little_lua_memory")
 @pytest.mark.parametrize("use", ["t", "cjson.encode(t)", "cmsgpack.pack(t)"])
 def test_a_table_that_stands_in_others_many_times_ends_with_the_memory(client: Any, use: str) -> None:

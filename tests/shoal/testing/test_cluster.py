@@ -8,6 +8,8 @@ import redis
 from shoal.testing import Cluster, Error, Node, Server
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 KEY = "user:1"
 
 

@@ -15,6 +15,8 @@ from shoal.testing import Error, Node
 from shoal.testing.supervisor.ports import reserve
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 BUSY = """
 import os, sys
 from shoal.testing import Cluster

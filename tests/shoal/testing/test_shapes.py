@@ -15,6 +15,8 @@ from shoal.testing import Cluster, Error, Node, Tls
 from shoal.testing.forks import HASH_SEEDS
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 PATIENT = {"cluster-node-timeout": 15_000}
 
 

@@ -1,1 +1,1 @@
-"""Which tests run where: their costs, their selection, their division among processes, and the plan of CI."""
+"""Which tests run where: the suites, what CI runs for a change, and the division among processes."""

@@ -11,6 +11,8 @@ from ctl.settings import execute as configuration
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SERVERS = ["shoal", "redis-8/redis-server", "valkey-9/valkey-server"]
 
 

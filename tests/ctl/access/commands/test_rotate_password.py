@@ -20,6 +20,8 @@ from verbs import RunningVerb
 from verbs import begun as begun_verb
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 OLD, NEW = "old secret", "new'secret"
 QUIET = ("--quiet-for", "1", "--yes")
 

@@ -13,6 +13,8 @@ from small_clusters import Create, kill_command, send
 from verbs import begun
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def test_both_passwords_outlast_a_restart_during_the_wait(ctl: Any, create: Create) -> None:
     port = create(1, 0)

@@ -14,6 +14,8 @@ from gossip.slots import SLOT_COUNT, SlotSet
 from tests.support.autopilot_model import address, formed
 from tests.support.seeded import slow_after
 
+pytestmark = pytest.mark.costly
+
 
 def lose_some(cluster, rng):
     """Kills a node or a zone, if the cluster can survive that without an operator."""

@@ -33,6 +33,8 @@ from shoal.testing import Cluster, Server
 from waiting import TIMEOUT_S, wait_until, wait_until_async
 from whole_cluster.load import LoadMeter
 
+pytestmark = pytest.mark.costly
+
 LIMITS = {"proto-max-bulk-len": "1048576", "client-query-buffer-limit": "1048576"}
 
 

@@ -18,6 +18,8 @@ from programs import server_program
 from shoal.testing import Cluster, Server
 from waiting import TIMEOUT_S, standing_still, wait_until
 
+pytestmark = pytest.mark.costly
+
 KEYS = ("{b}1", "{b}2", "{a}1", "{a}2")
 """Of the first shard, and of the last."""
 PEERS = ["redis-8/redis-server", "valkey-9/valkey-server"]

@@ -17,6 +17,8 @@ from programs import server_program
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 DATABASES = {"cluster-databases": 4}
 
 

@@ -31,6 +31,8 @@ from programs import program
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def shared() -> Iterator[tuple[Cluster, Cluster]]:

@@ -26,6 +26,8 @@ from programs import server_program
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 REDIS_7, REDIS_8, VALKEY = "redis-server", "redis-8/redis-server", "valkey-9/valkey-server"
 DATABASES = {"cluster-databases": 4}
 LIBRARY = "#!lua name=lib\nredis.register_function('version', function() return %d end)"

@@ -27,6 +27,8 @@ from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
 from waiting import wait_until, wait_until_async
 
+pytestmark = pytest.mark.costly
+
 PUT = 'mkdir -p "$(dirname "{0}/$BACKUP_NAME")" && cp "$BACKUP_FILE" "{0}/$BACKUP_NAME"'
 GET = 'cp "{0}/$BACKUP_NAME" "$BACKUP_FILE"'
 REMOVE = 'rm "{0}/$BACKUP_NAME"'

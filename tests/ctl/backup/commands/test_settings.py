@@ -16,6 +16,8 @@ from programs import server_program
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 FORMATS = Path(__file__).parents[3] / "fixtures" / "formats"
 OPTION = "--users-and-settings"
 ALICE = ("alice", "on", ">wonderland", b"~caf\xe9:*", "+@read", "(~log:* +set)")

@@ -11,6 +11,8 @@ from live_imports import SYNC_AT_ONCE, started
 from programs import program
 from shoal.testing import Cluster
 
+pytestmark = pytest.mark.costly
+
 
 def test_only_a_flush_of_restored_keys_fails_a_restore(
     ctl: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

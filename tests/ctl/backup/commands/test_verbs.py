@@ -25,6 +25,8 @@ from gossip.slots import key_slot
 from programs import program
 from waiting import PACE_S, wait_until, wait_until_async
 
+pytestmark = pytest.mark.costly
+
 FAR_MS = 4_000_000_000_000
 CODE = """#!lua name=greetings
 redis.register_function('greet', function(keys) return 'hello ' .. redis.call('GET', keys[1]) end)

@@ -20,6 +20,8 @@ from redis.cluster import RedisCluster
 from small_clusters import Create
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 ROOT = Path(__file__).parents[4]
 # A ctl whose lease is short, so that what it leaves when it is killed is over soon.
 SHORT_LEASE = "import ctl.changes.execute.journal.lock as l; l.LEASE_S = 3; from ctl.cli import main; main()"

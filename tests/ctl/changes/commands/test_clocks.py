@@ -12,6 +12,8 @@ import pytest
 from preloaded import SHIFTED_CLOCK, preloaded
 from small_clusters import Create, half_move, send
 
+pytestmark = pytest.mark.costly
+
 HOUR_S = 3600
 AHEAD = "min ahead of"
 

@@ -4,11 +4,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from ctl.changes.commands.apply import read_plan
 from ctl.changes.execute.journal.journal import Journal, journals_of
 from ctl.changes.execute.journal.lock import KEY
 from programs import program
 from small_clusters import Create, send
+
+pytestmark = pytest.mark.costly
 
 
 def test_a_dry_run_needs_the_lock_and_no_unfinished_change(

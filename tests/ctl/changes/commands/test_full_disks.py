@@ -11,6 +11,8 @@ from programs import program
 from small_clusters import Create, half_move, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def prevent_new_files(port: int, folder: Path) -> None:
     folder.mkdir()

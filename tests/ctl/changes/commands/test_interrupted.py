@@ -15,6 +15,8 @@ from programs import program
 from small_clusters import Create, half_move, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SLOT = key_slot(b"a")
 STAYS_UP = ("--", "--cluster-require-full-coverage", "no", "--cluster-replica-no-failover", "yes")
 

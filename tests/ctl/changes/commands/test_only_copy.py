@@ -20,6 +20,8 @@ from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
 
 

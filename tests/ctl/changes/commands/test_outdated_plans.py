@@ -16,6 +16,8 @@ from programs import program
 from small_clusters import Create, half_move, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 LIBRARY = b"#!lua name=one\nredis.register_function('f', function() return 'caf\xe9' end)"
 
 

@@ -24,6 +24,8 @@ from ctl.slots.execute.move_step import open_slots
 from ctl.slots.plan.progress import MoveProgress
 from gossip.slots import SlotSet, key_slot
 
+pytestmark = pytest.mark.costly
+
 KEYS = 12
 # One more for each of the two groups that the third primary has not heard of in time, and is notified.
 STEPS = range(10, 13)

@@ -288,6 +288,7 @@ async def killed_everywhere(scene: Scene, executioner: type[Executioner], victim
     raise AssertionError("it never came to its end")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("victim", "step"), [("source", WITH_REPLICAS_MIGRATE), ("target", WITH_REPLICAS_CLOSE_SOURCE)]
 )

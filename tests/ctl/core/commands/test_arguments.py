@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 from redis import Redis
 
+pytestmark = pytest.mark.costly
+
 ONE_NODE = ("--nodes", "1", "--replicas", "0")
 
 

@@ -144,6 +144,7 @@ def test_failover_with_force_and_with_takeover(made: Any) -> None:
     )
 
 
+@pytest.mark.costly
 def test_stop_and_start_keep_the_cluster(made: Any) -> None:
     assert made.json("stop")["stopped"] == [str(address) for address in made.cluster.addresses]
     assert not made.cluster.running

@@ -28,6 +28,8 @@ from programs import server_program
 from shoal.testing import Cluster, Node, Sentinels
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 CONFIG = {"cluster-node-timeout": 120_000}
 PEERS = ("redis-server", "valkey-9/valkey-server")
 QUESTIONS = {"auth", "config|resetstat", "info", "ping", "replconf", "client|list", "sentinel|myid"} | {

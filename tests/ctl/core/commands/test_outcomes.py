@@ -32,6 +32,8 @@ from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 def test_a_dry_run_has_the_nodes_check_the_values(ctl: Any, create: Create, server: str) -> None:

@@ -19,6 +19,8 @@ from shoal.testing import Cluster, Node, Server
 from small_clusters import send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture
 def node() -> Iterator[Server]:

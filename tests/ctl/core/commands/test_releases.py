@@ -15,7 +15,7 @@ from releases import RELEASES, json_fields, offered, recorded, verbs
 
 CHANGELOG = Path(__file__).parents[4] / "CHANGELOG.md"
 
-pytestmark = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
+pytestmark = [pytest.mark.costly, pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)]
 
 
 @pytest.fixture(scope="module")

@@ -15,6 +15,8 @@ from ctl.core.execute import bus_probe
 from ctl.errors import CtlError
 from programs import program
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture
 def files(certificates: Path) -> Callable[[str, str], tuple[str, ...]]:

@@ -32,6 +32,8 @@ from random_commands.table import FAMILIES
 from shoal.testing import Cluster, Node
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 SERVERS = ["shoal", "redis-server", "redis-8/redis-server", "valkey-9/valkey-server"]
 CONFIG = {"cluster-node-timeout": 120_000, "repl-diskless-sync-delay": 0, "maxmemory-policy": "allkeys-lru"}
 

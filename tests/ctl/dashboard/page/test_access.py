@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def small(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:

@@ -10,6 +10,8 @@ from redis import Redis
 from ctl.changes.commands.apply import read_plan
 from ctl.changes.execute.journal.journal import Journal, journals_of
 
+pytestmark = pytest.mark.costly
+
 ENTER, TAB, ESCAPE = "\ue007", "\ue004", "\ue00c"
 
 

@@ -9,6 +9,8 @@ import redis
 
 from shoal.testing import Cluster, Tls
 
+pytestmark = pytest.mark.costly
+
 MARKUP = "<img/src=x>"
 BIG = "18446744073709551613"
 ENTER = "\ue007"

@@ -28,6 +28,8 @@ from gossip.slots import SLOT_COUNT
 from node.base.http_server import port_of, serve
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SHARDS = 100
 NOWHERE = ClusterTarget((), Credentials(), None)
 MARKUP = "<img src=x onerror=document.body.dataset.fooled=1>"

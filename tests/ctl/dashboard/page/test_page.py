@@ -5,11 +5,14 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from redis import Redis
 
 from ctl.local.execute.processes import send_signal
 from json_documents import document
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 COLOURS = """(() => {
   const band = document.getElementById("slots");

@@ -26,7 +26,6 @@ def change(browser: Any, title: str, **fields: str) -> None:
     assert f"Done: {title}" in browser.text("#plan")
 
 
-@pytest.mark.usefixtures("default_mode")
 def test_a_durable_cluster_fails_over_grows_and_shrinks(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:

@@ -19,6 +19,8 @@ from small_clusters import Create, kill_command, send
 from verbs import begun
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
 KILL = ("kill", "--duration", "0.1", *BRIEFLY)
 ROLLING = ("restart-rolling", *BRIEFLY)

@@ -14,6 +14,8 @@ from ctl.snapshot import Member
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 DURABLE = {
     "min-replicas-to-acknowledge": 1,
     "min-replicas-acknowledge-timeout": 30_000,

@@ -29,6 +29,8 @@ from modes import WITH_A_REPLICA
 from verbs import begun
 from waiting import wait_until, wait_until_async
 
+pytestmark = pytest.mark.costly
+
 NODE_TIMEOUT_MS = 3000  # also the sentinels' down-after-milliseconds
 BRIEF = ("--duration", "0.1")  # `hold` prolongs these two
 PAST_THE_TIMEOUT = ("--duration", "3.1")

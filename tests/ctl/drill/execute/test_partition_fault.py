@@ -15,6 +15,8 @@ from ctl.snapshot import Address
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def by_a_drill(cluster: Cluster, primary: Server, delay: Callable[[], None]) -> None:
     async def inject() -> None:

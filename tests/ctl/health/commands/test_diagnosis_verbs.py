@@ -16,6 +16,8 @@ from redis import Redis
 from ctl.core.execute.connect.fleet import Fleet
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def ports(made: Any) -> list[int]:
     return [node.port for node in made.cluster.nodes]

@@ -15,6 +15,8 @@ from shoal.testing.forks import Fork
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def original(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:

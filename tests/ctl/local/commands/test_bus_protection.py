@@ -10,6 +10,8 @@ from ctl.local.execute.fitting import fit_files
 from ctl.local.execute.prefork import OWN_SERVER
 from small_clusters import Create, send
 
+pytestmark = pytest.mark.costly
+
 DIRECTIVE = "cluster-bus-port-protected-mode"
 
 

@@ -19,6 +19,8 @@ from ctl.local.execute.start import start_nodes
 from ctl.membership.execute.create import LocalSpec, create_local
 from waiting import TIMEOUT_S
 
+pytestmark = pytest.mark.costly
+
 Verb = Callable[[], Awaitable[object]]
 
 

@@ -12,6 +12,8 @@ from programs import program
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def append(ctl: Any, port: int, text: str) -> None:
     with (ctl.directory / str(port) / "node.conf").open("a") as conf:

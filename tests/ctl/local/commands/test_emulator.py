@@ -10,6 +10,8 @@ from preloaded import preloaded
 from shoal.testing import Node
 from verbs import begun
 
+pytestmark = pytest.mark.costly
+
 SHORT_STAT = r"""
 #include <linux/fcntl.h>
 #include <stdio.h>

@@ -13,6 +13,8 @@ from ctl.local.execute.cluster import LocalCluster
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def test_the_environment_that_made_the_cluster_may_be_gone(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Its record names an interpreter, and those of older versions do not say what the nodes ran."""

@@ -14,6 +14,8 @@ from ctl.local.execute import processes
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 ONLY_AOF = "--node-option=appendonly=yes", "--node-option=save="
 
 

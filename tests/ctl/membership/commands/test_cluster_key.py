@@ -16,6 +16,8 @@ from programs import program
 from small_clusters import Create
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 PASSWORD = "secret"
 REDIS = "redis-8/redis-server"
 Start = Callable[..., int]

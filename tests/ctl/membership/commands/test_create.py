@@ -23,6 +23,8 @@ from modes import WITH_A_REPLICA
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def ctl_forks() -> None:

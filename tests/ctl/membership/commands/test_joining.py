@@ -15,6 +15,8 @@ from programs import server_program
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 MEET = 2
 
 

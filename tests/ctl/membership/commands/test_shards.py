@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import redis
 
-pytestmark = pytest.mark.usefixtures("default_mode")
+pytestmark = pytest.mark.costly
 
 
 def sizes(status: dict[str, Any]) -> list[tuple[int, int]]:

@@ -31,6 +31,8 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @dataclass
 class Broken:

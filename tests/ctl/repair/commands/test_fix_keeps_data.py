@@ -10,6 +10,7 @@ from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 def test_a_third_node_is_not_the_source_of_a_move(ctl: Any, create: Create, server: str) -> None:
     third = create(3, 0, "--server", server if server == "shoal" else program(server))

@@ -9,6 +9,8 @@ from redis import Redis, ResponseError
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 
+pytestmark = pytest.mark.costly
+
 LRU = "--node-option=maxmemory-policy=allkeys-lru"
 FIX = ("fix", "--keep=newer", "--patience=0", "--yes")
 DAY_S = 86_400

@@ -14,6 +14,8 @@ from ctl.core.execute.connect.fleet import Credentials
 from modes import WITH_A_REPLICA
 from waiting import wait_until, wait_until_async
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def single(shared_ctl: Any, free_run: Callable[[int], int]) -> Any:

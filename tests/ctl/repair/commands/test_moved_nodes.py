@@ -13,6 +13,8 @@ from modes import WITH_A_REPLICA
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def restart_at(ctl: Any, hosts: Mapping[int, str]) -> list[str]:
     """Restarts all nodes, each on the host given for its port. Returns their addresses."""

@@ -15,6 +15,8 @@ from programs import program
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 ALICE = ("ACL", "SETUSER", "alice", "on", ">secret", "~a*", "%R~b", "+@read", "(~c +get)")
 SHARD = ("--nodes", "2", "--replicas", "1")
 

@@ -14,7 +14,7 @@ from small_clusters import Create, kill_command, send
 from waiting import wait_until
 
 SERVER = "redis-8/redis-server"
-pytestmark = pytest.mark.needs(SERVER)
+pytestmark = [pytest.mark.costly, pytest.mark.needs(SERVER)]
 
 Upgrade = Callable[..., str]
 ON_SHOAL = pytest.mark.parametrize("server", [f"{sys.executable} -m node"], ids=["shoal"])

@@ -20,6 +20,8 @@ from small_clusters import Create, send
 from verbs import begun
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def end(ctl: Any, index: int, number: int = signal.SIGKILL) -> None:
     os.kill(ctl.cluster.nodes[index].process.pid, number)

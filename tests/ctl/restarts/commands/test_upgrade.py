@@ -28,6 +28,8 @@ from node.base.version import SHOAL_VERSION
 from programs import program
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(autouse=True)
 def _versions_are_awaited(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,6 +12,8 @@ from ctl.roles.commands import failover
 from programs import program
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def kill_primary(ctl: Any) -> tuple[int, list[int]]:
     """Kills the primary of a cluster with one shard. Returns its port and those of its replicas."""

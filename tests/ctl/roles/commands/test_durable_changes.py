@@ -15,6 +15,8 @@ from redis.retry import Retry
 from modes import WITH_A_REPLICA
 from waiting import PACE_S, TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 KEY = "{shoal-ctl}:counter"  # in the shard of ctl's lock
 LIBRARY = "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
 

@@ -15,7 +15,7 @@ from programs import program
 from small_clusters import send
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.usefixtures("default_mode")
+pytestmark = pytest.mark.costly
 
 REDIS = "redis-8/redis-server"
 KEYS = [f"key:{number}" for number in range(200)]

@@ -14,6 +14,8 @@ from preloaded import DISK, cut_power, preloaded
 from verbs import begun
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 TAGS = "abc"  # one for each shard
 
 
@@ -32,7 +34,7 @@ def ask(ports, *request):
 
 
 @pytest.mark.parametrize("cut_count", [1, 6])
-def test_a_power_cut_loses_no_acknowledged_write(default_mode, ctl, free_run, tmp_path, cut_count):
+def test_a_power_cut_loses_no_acknowledged_write(ctl, free_run, tmp_path, cut_count):
     port, library = free_run(6), preloaded(DISK, tmp_path)
     ports, stop = range(port, port + 6), Event()
     acknowledged = {tag: [] for tag in TAGS}

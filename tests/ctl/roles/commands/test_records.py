@@ -10,6 +10,8 @@ from modes import OR_ALONE, WITH_A_REPLICA
 from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def connect(port):
     return redis.Redis("127.0.0.1", port, socket_timeout=TIMEOUT_S, decode_responses=True)

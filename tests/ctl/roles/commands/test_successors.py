@@ -18,6 +18,8 @@ from programs import program
 from small_clusters import Create, half_move, send
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
 VALKEY = "valkey-9/valkey-server"
 MANY_KEYS = "MSET " + " ".join(f"{{b}}{number} v" for number in range(1000))

@@ -13,6 +13,8 @@ from ctl.local.execute.processes import send_signal
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def voters(ctl: Any, *where: str) -> list[int]:
     """The ports of the named voters."""

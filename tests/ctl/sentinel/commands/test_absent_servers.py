@@ -14,6 +14,8 @@ from small_clusters import send
 from waiting import wait_until
 from watching import NAME, kill_primary, problems
 
+pytestmark = pytest.mark.costly
+
 Deploy = Callable[..., int]
 
 

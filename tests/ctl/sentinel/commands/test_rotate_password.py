@@ -16,6 +16,8 @@ from verbs import begun
 from waiting import wait_until
 from watching import DOWN_AFTER_MS, kill_primary, primary_client, problems
 
+pytestmark = pytest.mark.costly
+
 OLD, NEW = "old-secret", "new-secret"
 QUIET = ("--quiet-for", "1", "--yes")
 SERVERS = [

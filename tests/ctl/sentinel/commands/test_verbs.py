@@ -16,6 +16,8 @@ from shoal.testing import Node
 from waiting import wait_until
 from watching import DOWN_AFTER_MS, NAME, kill_primary, primary_client, problems
 
+pytestmark = pytest.mark.costly
+
 
 def ports_of(free_run: Callable[[int], int]) -> list[str]:
     """For three servers and three sentinels."""

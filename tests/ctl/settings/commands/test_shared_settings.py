@@ -18,6 +18,8 @@ from node.shared_settings.saved import SHORT_ENTRIES
 from small_clusters import Create, kill_command, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def findings(ctl: Any) -> dict[str, dict[str, Any]]:
     return {each["code"]: each for each in json.loads(ctl("check", "--json", status=None))["findings"]}

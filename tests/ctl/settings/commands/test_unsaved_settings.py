@@ -10,6 +10,8 @@ import pytest
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @contextmanager
 def unwritable(conf: Path) -> Iterator[None]:

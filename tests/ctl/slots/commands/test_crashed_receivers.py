@@ -25,6 +25,8 @@ from gossip.slots import key_slot
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 KEYS = [key for number in range(4000) if key_slot((key := f"k{number}").encode()) < 256]
 
 

@@ -10,6 +10,8 @@ from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 LIBRARY = "#!lua name=one\nredis.register_function('f', function() return 1 end)"
 
 

@@ -4,12 +4,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
 from click.testing import CliRunner
 from redis import Redis
 
 from ctl.cli import cli
 from modes import WITH_A_REPLICA
 from small_clusters import send
+
+pytestmark = pytest.mark.costly
 
 WAY_OUT = "ctl cluster set-config cluster-one-shard no"
 

@@ -10,6 +10,8 @@ from ctl.slots.execute.loss_watch import LossWatch
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("verb", ["reshard", "remove-node"])
 def test_resume_says_how_to_go_on(ctl: Any, create: Create, verb: str) -> None:

@@ -13,6 +13,8 @@ from redis import Redis
 from gossip.slots import database_slot, key_slot
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SLOT = database_slot(1)
 DATA = {b"k%d" % number: b"%d" % number for number in range(20)}  # their names hash to both nodes
 UNSHARDED = ("--cluster-databases", "4", "--cluster-unsharded-databases", "yes")

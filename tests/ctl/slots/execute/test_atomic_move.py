@@ -15,6 +15,8 @@ from gossip.slots import key_slot
 from programs import server_program
 from shoal.testing import Cluster, Error
 
+pytestmark = pytest.mark.costly
+
 REDIS = "redis-8/redis-server"
 CONFIG = {"cluster-node-timeout": 30_000, "enable-debug-command": "yes"}
 KEYS = ("b", "c")

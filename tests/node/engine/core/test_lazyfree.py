@@ -47,6 +47,7 @@ def pieces() -> int:
     return count
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("kind", ["set", "hash", "zset", "list", "array", "stream", "vectorset"])
 def test_every_type_goes_in_slices_and_entirely(client: Any, kind: str) -> None:
     client.call("SET", "{k}small", "x")  # the slot's table stays
@@ -60,6 +61,7 @@ def test_every_type_goes_in_slices_and_entirely(client: Any, kind: str) -> None:
     assert memory.in_use()[0] == before
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "args",
     [

@@ -144,6 +144,7 @@ def test_removing_fields_never_makes_a_hash_longer(client, usage):
     assert usage.users == 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("order_count", [2, 24, 300])
 def test_restored_hashes_with_gaps_get_a_template_for_each_order(client, usage, order_count):
     chance, names = random.Random(1), [b"optional%d" % each for each in range(20)]

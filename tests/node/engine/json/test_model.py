@@ -104,6 +104,7 @@ def test_paths_match_what_the_model_matches(client: Any, seed: int) -> None:
             assert _stored(client, path) == text_of([value for _, value in matches]), path
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(6))
 def test_changes_are_those_of_the_model(client: Any, replica: Any, seed: int) -> None:
     rng = random.Random(seed)

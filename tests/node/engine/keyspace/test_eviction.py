@@ -75,6 +75,7 @@ def test_the_next_to_end_go_and_none_without_an_expiry(node):
     assert len(database.expiries) == len(order) - len(gone)
 
 
+@pytest.mark.costly
 def test_by_chance_each_is_as_likely(node):
     """Whether its slot has one key or seven."""
     tagged = [b"{tag}%d" % number for number in range(7)]

@@ -109,6 +109,7 @@ def background_work(rng: random.Random, node: Node, client: Any) -> None:
         client.call("CONFIG", "SET", "maxmemory", 0)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", seeds(5 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1))
 def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any], seed: int) -> None:
     rng, mixture = random.Random(seed), Mixture(seed)
@@ -137,6 +138,7 @@ def test_random_commands(node: Node, client: Any, new_client: Callable[[], Any],
             pytest.fail("\n".join([*sent, "The snapshot:", *differences[:6]]), pytrace=False)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("key", large_collections.CHANGES)
 @pytest.mark.parametrize("seed", seeds(STEPS_PER_SEED, STEPS_PER_SEED, share=0.02))
 def test_a_large_collection_changes_between_any_two_steps(
@@ -162,6 +164,7 @@ def test_a_large_collection_changes_between_any_two_steps(
         node.databases[0].check()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("key", large_collections.CHANGES)
 def test_an_abandoned_shadow_leaves_the_live_value_intact(node: Node, client: Any, key: str) -> None:
     """Memory runs out within a command. Under AddressSanitizer, this shows that no freed part is read."""

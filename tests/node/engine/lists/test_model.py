@@ -135,6 +135,7 @@ class Model:
             assert copy.encoding() == value.encoding()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("seed", "depth"), list(enumerate([0] * 24 + [1] * 8 + [2] * 4)))
 def test_random_histories(client: Any, node: Node, seed: int, depth: int) -> None:
     client.call(b"CONFIG", b"SET", b"list-compress-depth", depth)

@@ -205,6 +205,7 @@ class Model:
                     assert (found.last_id, found.given_back) == (group.last, group.given_back)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(25))
 def test_groups_decide_what_goes(client: Any, replica: Any, advance: Any, seed: int) -> None:
     model = Model(client, replica, seed)

@@ -140,6 +140,7 @@ def _theirs(port: int, requests: list[Request]) -> list[Any]:
     ]
 
 
+@pytest.mark.costly
 def test_sums_match_redis_server(client: Any, start_redis: Callable[..., Any]) -> None:
     """Over many random pairs, sums and refusals are the same bytes."""
     rng = random.Random(20)

@@ -71,6 +71,7 @@ def test_it_is_read_in_steps(client: Any) -> None:
     given_up.close()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("options", FORMS)
 def test_redis_reads_ours_and_we_read_its(
     client: Any, node: Node, start_peer: Callable[..., Any], options: list[Any]
@@ -89,6 +90,7 @@ def test_redis_reads_ours_and_we_read_its(
         node.databases[0].read(b"v", key_slot(b"v"), node.clock.now_ms).check()
 
 
+@pytest.mark.costly
 def test_damaged_payloads_are_refused(client: Any, node: Node) -> None:
     """Or taken for another set that is sound: a changed byte may be one of a vector."""
     from node.formats.rdb.crc64 import crc64

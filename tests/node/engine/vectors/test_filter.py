@@ -51,6 +51,7 @@ TERMS = [
 OPERATORS = ["+", "-", "*", "/", "%", "**", "==", "!=", "<", "<=", ">", ">=", "in", "and", "or", "&&", "||"]
 
 
+@pytest.mark.costly
 def test_random_expressions_are_met_as_in_redis(
     ask: Callable[[str], Any], start_peer: Callable[..., Any]
 ) -> None:

@@ -90,6 +90,7 @@ def test_a_vector_comes_back(client: Any) -> None:
     assert client.call("VEMB", "bits", "a") == [b"1", b"-1", b"-1", b"1"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("options", "wanted"), [(["NOQUANT"], 0.85), (["Q8"], 0.85)])
 def test_the_nearest_are_found(client: Any, node: Node, options: list[str], wanted: float) -> None:
     """Also after two thirds of the members have gone, in a graph too large to be looked at whole."""

@@ -48,6 +48,7 @@ def end(search: LongSearch) -> list[bytes]:
     return list(reader.gets())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize(
     "options",

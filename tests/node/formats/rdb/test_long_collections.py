@@ -72,6 +72,7 @@ def test_damage_has_the_same_effect(image: bytes) -> None:
         assert outcome(damaged, 9000, streams=True) == outcome(damaged, len(image), streams=False)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("write", ["SADD k", "HSET k N", "HSETEX k EX 90000 FIELDS 1 N", "ZADD k N"])
 def test_long_elements_do_not_wait_for_each_other(write: str) -> None:
     with Node() as node:

@@ -230,6 +230,7 @@ def loaded(
     return found
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("dialect", [RdbDialect.REDIS, RdbDialect.VALKEY])
 def test_both_loaders_make_the_same_of_a_file(dialect: RdbDialect) -> None:
     values = sample(3, 4000)

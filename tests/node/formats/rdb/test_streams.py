@@ -480,6 +480,7 @@ def test_a_damaged_body_is_an_error_or_a_stream_that_is_sound() -> None:
 # ------------------------------------------------------------------------------
 
 
+@pytest.mark.costly
 def test_redis_server_restores_ours_and_we_load_its_own(start_redis: Callable[..., Any]) -> None:
     server = start_redis("--sanitize-dump-payload", "yes")
     with redis.Redis(port=server.port) as client:
@@ -512,6 +513,7 @@ def test_what_redis_server_removed_is_not_there(start_redis: Callable[..., Any])
         assert len(stream) == client.xlen("s")
 
 
+@pytest.mark.costly
 def test_the_newest_server_restores_what_only_it_keeps(start_peer: Callable[..., Any]) -> None:
     server = start_peer("redis-8/redis-server", "--sanitize-dump-payload", "yes")
     with redis.Redis(port=server.port) as client:

@@ -100,6 +100,7 @@ def random_steps(rng: random.Random, rows: list[dict]) -> tuple[str, list[dict]]
     return " ".join(steps), rows
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 def test_random_pipelines_agree_with_the_model(client, seed):
     rng, documents = random.Random(seed), fill(client, seed)

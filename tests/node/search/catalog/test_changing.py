@@ -158,6 +158,7 @@ async def at_once(nodes: list[Node], requests: list[str], last_hangs: bool):
     return replies, nodes[0].definitions()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("requests", RACES, ids=", ".join)
 def test_simultaneous_changes_run_as_on_one_node(requests):
     possible = [simulate(1, 0, in_order, order) for order in permutations(enumerate(requests))]

@@ -106,6 +106,7 @@ def test_a_query_sees_the_documents_of_one_instant(monkeypatch):
     assert indexed.keys("@t:{new} teapot") == keys
 
 
+@pytest.mark.costly
 def test_long_lists_in_small_windows_agree_with_the_model(monkeypatch):
     """Terms have several blocks and runs, and writes and purges come between the windows."""
     monkeypatch.setattr("node.search.index.windows.STEP_WORK", 200)

@@ -51,6 +51,7 @@ def test_euclidean_distance_of_unequal_lengths(client: Any) -> None:
     assert recall(client, [vector(rng, rng.uniform(0.2, 3), 48) for _ in range(100)]) >= 0.7
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("length", [0, 0.5])
 @pytest.mark.parametrize("metric", ["L2", "IP", "COSINE"])
 def test_equal_vectors_hide_neither_others_nor_each_other(client: Any, metric: str, length: float) -> None:

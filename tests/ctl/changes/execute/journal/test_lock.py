@@ -28,6 +28,8 @@ from node.resp.client import TimedOut
 from small_clusters import Create, send
 from waiting import wait_until_async
 
+pytestmark = pytest.mark.costly
+
 
 async def holder_of(three: Any) -> Any:
     """The key's value, wherever its slot is."""

@@ -16,6 +16,8 @@ from shoal.testing import Cluster, Node, Server
 from small_clusters import Create, send
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture
 def full() -> Iterator[Server]:
