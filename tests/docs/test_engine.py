@@ -11,7 +11,7 @@ import redis
 
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[2]
 FILE = re.compile(r"saved as (\w+)\.pyx in `zsets/`:\n\n```cython\n(.*?)^```$", re.MULTILINE | re.DOTALL)

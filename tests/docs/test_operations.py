@@ -59,6 +59,7 @@ def test_three_durable_nodes_keep_a_default_pipeline_whole(
     assert commands.count(b"MULTI SET SET EXEC") >= 2
 
 
+@pytest.mark.slow
 def test_every_line_for_several_machines_works_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:

@@ -30,8 +30,11 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
-    ("before", "owner"), [("", 7002), (TAKE_PORT_7000, 7008)], ids=["free", "7000 taken"]
+    ("before", "owner"),
+    [("", 7002), pytest.param(TAKE_PORT_7000, 7008, marks=pytest.mark.slow)],
+    ids=["free", "7000 taken"],
 )
 def test_every_line_works_as_typed(
     typed: Callable[..., str],

@@ -69,6 +69,7 @@ def login(tmp_path: Path) -> Callable[[str, str], dict[str, Any]]:
     return arguments
 
 
+@pytest.mark.slow
 def test_certificates_and_their_authority_are_changed_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],
@@ -112,6 +113,7 @@ def _shown(port: int, folder: Path) -> str:
         return ssl.DER_cert_to_PEM_cert(secure.getpeercert(binary_form=True) or b"")
 
 
+@pytest.mark.slow
 def test_certificates_of_sentinels_are_changed_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],

@@ -189,6 +189,7 @@ def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
     assert client.mget("counter", "rewritten") == ["100", "new"]
 
 
+@pytest.mark.slow
 @runs("A mistaken FLUSHALL", 0, 2)
 def test_a_flush_in_a_gap_is_undone_up_to_its_start(recipe: Run, tmp_path: Path) -> None:
     with Cluster(shards=1, replicas=0, config={"repl-backlog-size": "16kb"}) as cluster:
@@ -209,6 +210,7 @@ def test_a_flush_in_a_gap_is_undone_up_to_its_start(recipe: Run, tmp_path: Path)
         assert node.call("MGET", "{a}untouched", "{a}rewritten") == [b"old", b"new"]
 
 
+@pytest.mark.slow
 @runs("Merging kept keys")
 def test_the_old_values_of_kept_keys_are_restored_beside_the_new(
     cluster: Cluster, client: Any, recipe: Run, tmp_path: Path
@@ -232,6 +234,7 @@ def test_the_old_values_of_kept_keys_are_restored_beside_the_new(
         )
 
 
+@pytest.mark.slow
 @runs("Merging a queue", 0, 0)
 def test_a_merged_queue_has_all_jobs_in_order(
     cluster: Cluster, recipe: Run, shell: Run, tmp_path: Path
@@ -319,6 +322,7 @@ def test_three_nodes_still_fail_over_after_a_replacement(three: Cluster, recipe:
     assert_serves(three, b"replaced")
 
 
+@pytest.mark.slow
 @runs("A lost machine")
 def test_a_replacement_may_have_the_address_of_a_seed(three: Cluster, recipe: Run) -> None:
     lost = three.primary_of("a")

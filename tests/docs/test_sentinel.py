@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.slow
 
 SERVER = """
 exec < <(yes)  # to whatever ctl asks

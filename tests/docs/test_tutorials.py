@@ -119,6 +119,7 @@ def test_losing_a_node(terminal: Terminal) -> None:
     assert_cleaned_up(terminal)
 
 
+@pytest.mark.slow
 @pytest.mark.needs("redis-server")
 def test_moving_in(terminal: Terminal) -> None:
     visits = r'^"?(\d+)"?$'

@@ -140,6 +140,7 @@ def often(long n):
 """
 
 
+@pytest.mark.slow
 def test_a_function_is_optimised_according_to_who_calls_it(build: Build, tmp_path: Path) -> None:
     """It fails with a Cython whose C is other than tools/build/effort.py expects."""
     assert build({"one": CALLERS}).returncode == 0
@@ -188,6 +189,7 @@ def test_arithmetic_does_not_depend_on_the_processor(build: Build, tmp_path: Pat
     assert printed == "0.0 0.0 -1\n"
 
 
+@pytest.mark.slow
 def test_shared_helpers_work_and_use_no_state_of_the_sample(build: Build, tmp_path: Path) -> None:
     """Nobody imports the sample, so its strings and other constants do not exist."""
     assert build({"one": CALLERS}).returncode == 0
@@ -229,6 +231,7 @@ cdef class Number:
 """
 
 
+@pytest.mark.slow
 def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp_path: Path) -> None:
     user = "from node.sample.base cimport Number\n\ndef answer():\n    return Number().scaled()\n"
     ended = build(
@@ -260,6 +263,7 @@ def test_a_module_built_from_other_declarations_is_not_imported(build: Build, tm
         assert (ended.returncode, message in ended.stderr) == (1, True), ended.stderr
 
 
+@pytest.mark.slow
 def test_gcc_takes_the_precompiled_header(build: Build) -> None:
     """It reads the text without a word where the flags do not fit. -H lists what it has taken."""
     ended = build({"one": GOOD}, CC="gcc -H")
@@ -278,6 +282,7 @@ exec gcc "$@"
 """
 
 
+@pytest.mark.slow
 def test_an_interrupted_build_leaves_no_partial_files(build: Build, tmp_path: Path) -> None:
     compiler = tmp_path / "stopped"
     compiler.write_text(STOPPED)
@@ -300,6 +305,7 @@ Translator(others).translate(source, target)
 """
 
 
+@pytest.mark.slow
 def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -> None:
     """The C is the same as when the module reads them itself, but for its order. One that imported what only
     others use might import itself.
@@ -332,6 +338,7 @@ def test_a_module_that_does_not_compile_ends_the_build(
     assert made(tmp_path) == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "warning"),
     [
@@ -350,6 +357,7 @@ def test_a_warning_is_shown_and_fails_only_the_sanitizer_build(
     assert (sanitized.returncode, warning in sanitized.stderr) == (1, True)
 
 
+@pytest.mark.slow
 def test_the_sanitizer_build_reuses_the_c_and_leaves_the_ordinary_build_alone(
     build: Build, tmp_path: Path
 ) -> None:
@@ -392,6 +400,7 @@ def test_without_a_compiler_pip_is_asked_for_one(tmp_path: Path) -> None:
     assert printed.split()[-1].startswith("ziglang==")
 
 
+@pytest.mark.slow
 def test_a_newer_python_is_refused_only_if_cython_cannot_build_for_it(build: Build, tmp_path: Path) -> None:
     script = tmp_path / "tools/build/interpreter.py"
     script.write_text(script.read_text() + "NEWEST_TESTED = (3, 10)\n")

@@ -3,6 +3,8 @@
 from dataclasses import fields
 from itertools import chain
 
+import pytest
+
 from whole_cluster import scenario as scenarios
 from whole_cluster.choosing import scenario_of
 from whole_cluster.events import EVENTS
@@ -10,6 +12,8 @@ from whole_cluster.probes import PROBES
 from whole_cluster.scenario import Client, Event, Scenario, Setup
 from whole_cluster.shrinking import shrunk
 from whole_cluster.workloads import WORKLOADS
+
+pytestmark = pytest.mark.quick
 
 
 def test_seeds_reach_every_setting_workload_event_and_probe() -> None:

@@ -92,12 +92,11 @@ def load(client: redis.Redis, next_key: Callable[[], str], value: bytes) -> Iter
     assert working.result()
 
 
-@pytest.mark.parametrize(
-    "is_full", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["default", "full cache"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("is_full", [False, True], ids=["default", "full cache"])
 @pytest.mark.parametrize(
     ("keys", "value_bytes", "full_mb"),
-    [(15_000, 1000, 6), pytest.param(500_000, 100, 24, marks=pytest.mark.slow)],
+    [(15_000, 1000, 6), (500_000, 100, 24)],
     ids=["small", "500,000 keys"],
 )
 def test_every_everyday_verb(

@@ -5,6 +5,8 @@ import pytest
 from whole_cluster.stalls.excuses import Cause, Excuses, Fault, Kind, Roles, Round, Symptom
 from whole_cluster.stalls.scenario import Setup
 
+pytestmark = pytest.mark.quick
+
 BEFORE = [Roles(1, [4], 1), Roles(2, [5], 2), Roles(3, [6], 3)]
 FAILED_OVER = [Roles(4, [1], 7), *BEFORE[1:]]
 ROUND_END_S = 30

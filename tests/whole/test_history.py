@@ -8,6 +8,8 @@ import pytest
 from whole_cluster import history
 from whole_cluster.transactions import Transaction, transaction_faults
 
+pytestmark = pytest.mark.quick
+
 NEVER = math.inf
 
 

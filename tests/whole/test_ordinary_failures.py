@@ -14,8 +14,9 @@ ALLOWANCE_S = 8.0
 """For a busy machine. Whatever waits for the node timeout still fails; the benchmark has no allowance."""
 REPRESENTATIVE = (
     Cell(Setup.BARE, Target.PRIMARY, Event.RESTART),
+    Cell(Setup.SIX, Target.PRIMARY, Event.KILL),
+    Cell(Setup.SIX, Target.PRIMARY, Event.DARK),
     Cell(Setup.SIX, Target.PRIMARY, Event.PARTITION),
-    Cell(Setup.CACHE, Target.PRIMARY, Event.DARK),
 )
 
 

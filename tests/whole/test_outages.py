@@ -11,6 +11,8 @@ from waiting import wait_until
 from whole_cluster.load import STEPS, LoadMeter
 from whole_cluster.outages import Cause, Layout, Outage, Outages, ShardLayout, Symptom
 
+pytestmark = pytest.mark.quick
+
 PRIMARY, REPLICA, THIRD, OTHER_PRIMARY, OTHER_REPLICA, OTHER_THIRD = NODES = range(6)
 STRUCK_SLOT, OTHER_SLOT = 0, 1
 BEGIN_S, END_S, NODE_TIMEOUT_S = 100, 130, 3

@@ -28,8 +28,12 @@ def clients(parity: int) -> list[Client]:
     return [Client(name, at % 2 == 0, at % 3 == parity, 2 + parity, at) for at, name in enumerate(names)]
 
 
-QUICK = "rankings and transfers while the slots of a cache move"
-MARKS = {QUICK: pytest.mark.quick, "restores across planned changes": pytest.mark.slow}
+MARKS = {
+    "rankings and transfers while the slots of a cache move": pytest.mark.quick,
+    "transfers between shards": pytest.mark.slow,
+    "restores across planned changes": pytest.mark.slow,
+    "an import by notifications follows a reshard and a failover": pytest.mark.slow,
+}
 SCENARIOS = {
     "planned changes": Scenario(
         Setup(tls=True, restricted=True, limits=True, slow_snapshots=True),
