@@ -214,3 +214,11 @@ def test_the_metadata_names_the_tested_pythons() -> None:
     assert list(filter(None, classified)) == minors
     assert STATED["project"]["requires-python"] == f">=3.{minors[0]}"
     assert STATED["tool"]["cibuildwheel"]["build"] == f"cp3{{{','.join(minors)}}}-manylinux_*"
+
+
+def test_no_dependency_may_be_older_than_the_tested_version() -> None:
+    lines = (ROOT / "constraints.txt").read_text().splitlines()
+    tested = dict(line.split("==") for line in lines if not line.startswith("#"))
+    tested["python-dateutil"] = "2.9.0.post0"  # which test_installation.py runs beside Celery
+    lowest = dict(need.partition(",")[0].split(">=") for need in STATED["project"]["dependencies"])
+    assert lowest == {name: tested[name] for name in lowest}
