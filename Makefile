@@ -14,24 +14,24 @@ JOBS ?= $(shell echo $$(($$(nproc 2> /dev/null || getconf _NPROCESSORS_ONLN) * 3
 # Which versions pip may install: those that were tested, unless said otherwise.
 VERSIONS ?= --constraint constraints.txt
 
-.PHONY: help up down test guarantees costly threaded slow counts recount soak sanitize portable macos arm peers check format bench figures package wheel newest lowest constraints clean editable extensions
+.PHONY: help up down test guarantees costly threaded slow counts recount soak sanitize portable macos arm peers check format bench figures package wheel newest constraints clean editable extensions
 
 help:
 	@echo "make up           install what is missing, start a six-node cluster on this machine, say how to connect;"
 	@echo "                  PROXY_PORT=7380: the port that serves the whole cluster, instead of 7379"
 	@echo "make down         stop that cluster and remove its data"
-	@echo "make test         install what is missing and run the tests on all cores; JOBS=0: one after the other;"
-	@echo "                  TESTS=PATH: only those"
-	@echo "make extended     run the costlier tests, which make test leaves out; SHARE=3/4: the third of four shares"
-	@echo "make threaded     run the tests that worker threads can affect, with four in each node; TESTS=tests: all tests"
-	@echo "make slow         run the long tests; SHARE as above"
-	@echo "make costs        measure the test files that have changed, for tests/costs.txt; TESTS=PATH: those instead"
+	@echo "make test         install what is missing and run the quick tests on all cores; JOBS=0: one after the other;"
+	@echo "                  TESTS=PATH: the tests there instead, all but the slow ones"
+	@echo "make guarantees   run the other tests of durability, atomic commit, failover, recovery from files and access"
+	@echo "make costly       run the costly tests of everything else; TESTS=PATH: only those"
+	@echo "make slow         run the long tests, and further seeds and cases of the others; TESTS=PATH: only those"
+	@echo "make threaded     run the tests of real nodes with four worker threads in each; TESTS=PATH: those instead"
 	@echo "make counts       compare the instructions of common requests with tests/bench/instructions.txt (valgrind)"
 	@echo "make recount      rewrite that table"
 	@echo "make soak         all tests, with new seeds and ten million random commands; SHOAL_SOAK_S=3600 lets the"
 	@echo "                  test of a whole cluster, and each mixed workload with redis-server, run for an hour"
 	@echo "make sanitize     run the tests of compiled code under ASan, UBSan and ThreadSanitizer (gcc);"
-	@echo "                  TESTS=PATH: only those; SANITIZERS=address or thread: only that run"
+	@echo "                  TESTS=PATH: those instead; SANITIZERS=address or thread: only that run"
 	@echo "make portable     run a cluster and the tests of the server on the implementation for systems other than Linux;"
 	@echo "                  TESTS=PATH: only those"
 	@echo "make macos        compile every module for macOS on ARM, and check the types for it (micromamba)"
@@ -49,7 +49,6 @@ help:
 	@echo "                  in an emulated guest, which also runs the systemd units; ONLY=WORD: tests with that in their name"
 	@echo "make wheel        build a manylinux wheel into dist/, which installs without a compiler"
 	@echo "make newest       run the tests with the newest versions that pyproject.toml allows"
-	@echo "make lowest       run the tests with the lowest versions that pyproject.toml allows"
 	@echo "make constraints  write the versions that make newest has tested into constraints.txt"
 	@echo "make clean        remove the virtual environment and caches"
 
@@ -134,8 +133,9 @@ test: $(VENV)/installed-for-tests
 guarantees: $(VENV)/installed-for-tests
 	@$(PYTEST_PARALLEL) --suite guarantee $(TESTS)
 
+# pytest exits with 5 if TESTS has no costly test.
 costly: $(VENV)/installed-for-tests
-	@$(PYTEST_PARALLEL) --suite costly $(TESTS)
+	@$(PYTEST_PARALLEL) --suite costly $(TESTS) || [ $$? = 5 ]
 
 threaded: export SHOAL_WORKER_THREADS = 4
 threaded: $(VENV)/installed-for-tests
@@ -144,7 +144,7 @@ threaded: $(VENV)/installed-for-tests
 # These tests keep a core busy. The installations are left to make package.
 slow: JOBS = auto
 slow: $(VENV)/installed-for-tests
-	@$(PYTEST_PARALLEL) -m slow --ignore tests/shoal/test_installation.py $(TESTS)
+	@$(PYTEST_PARALLEL) --suite slow --ignore tests/shoal/test_installation.py $(TESTS)
 
 counts: $(VENV)/installed-for-tests
 	@$(BYTECODE)
@@ -284,19 +284,12 @@ deploy-test: $(VENV)/installed-for-tests
 wheel: $(VENV)/installed
 	@tools/build/wheel $(BIN)/python dist
 
-# A lane for CI beside make test: it fails when a new release of a dependency breaks something. Cython stays at its pin.
+# It fails when a new release of a dependency breaks something. Cython stays at its pin.
 NEWEST := build/newest
 newest:
 	@rm -rf $(NEWEST)
-	@$(MAKE) --no-print-directory test extended docs VENV=$(NEWEST) VERSIONS=
+	@$(MAKE) --no-print-directory test guarantees costly docs VENV=$(NEWEST) VERSIONS=
 	@touch $(NEWEST)/tested
-
-# The other end: the lowest versions of what Shoal itself needs, beside the tested versions of the test tools.
-LOWEST := build/lowest
-lowest:
-	@rm -rf $(LOWEST) && mkdir -p $(LOWEST)
-	@$(PYTHON) .ci/lowest > $(LOWEST)/constraints.txt
-	@$(MAKE) --no-print-directory test extended VENV=$(LOWEST)/venv VERSIONS="--constraint $(LOWEST)/constraints.txt"
 
 constraints:
 	@[ -e $(NEWEST)/tested ] || { echo "First run make newest, until its tests pass"; exit 1; }

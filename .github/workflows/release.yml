@@ -30,7 +30,7 @@ jobs:
 
   tests:
     needs: version
-    uses: ./.github/workflows/nightly.yml
+    uses: ./.github/workflows/ci.yml
 
   sdist:
     needs: version

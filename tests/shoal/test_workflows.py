@@ -14,11 +14,20 @@ from programs import program
 ROOT = Path(__file__).parents[2]
 WORKFLOWS = ROOT / ".github/workflows"
 JOBS = yaml.safe_load((WORKFLOWS / "release.yml").read_text())["jobs"]
+TEST_FILES = [file.relative_to(ROOT / "tests") for file in ROOT.glob("tests/**/test_*.py")]
 
 
 def test_actionlint_finds_nothing() -> None:
     command = [program("actionlint/actionlint"), "-shellcheck", program("actionlint/shellcheck")]
     subprocess.run([*command, *WORKFLOWS.glob("*.yml")], cwd=ROOT, check=True)
+
+
+def test_each_push_runs_every_lane_and_every_slow_test() -> None:
+    jobs = yaml.safe_load((WORKFLOWS / "ci.yml").read_text())["jobs"]["lanes"]["strategy"]["matrix"]["lane"]
+    [lanes] = re.findall(r"^LANES=\((.*)\)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    assert {job for job in jobs if " " not in job} | {"slow"} == set(lanes.split())
+    slow = [path for job in jobs if job.startswith("slow ") for path in job.split()[1:]]
+    assert sorted(slow) == sorted({f"tests/{file.parts[0]}" for file in TEST_FILES})
 
 
 @pytest.mark.parametrize(("tag", "status"), [("v{}", 0), ("v{}-rc1", 1), ("v0.0.1", 1), ("v", 1)])

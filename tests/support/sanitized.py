@@ -7,10 +7,8 @@
 
 setup.py builds the instrumented modules into build/sanitized, and rebuilds only what has changed.
 
-As a script, this is `make sanitize`: it instruments all modules and runs `RUNS`, `NODE_RUN` and
-`THREAD_RUN`.
-Arguments are for pytest, and replace the tests of each run. SANITIZERS=thread (or address) selects the runs.
-SELECTION has options of suite/selection.py. A share applies to all extended tests, since they cost more here.
+As a script, this is `make sanitize`: it instruments all modules and runs `RUNS`, `NODE_RUN` and `THREAD_RUN`.
+Arguments are paths of tests, which replace those lists. SANITIZERS=thread (or address) selects the runs.
 """
 
 import fcntl
@@ -73,12 +71,15 @@ that the clients keep their speed.
 """
 NODE_RUN = [
     "tests/compat",
-    "tests/random",
-    "--ignore=tests/random/test_no_harm.py",  # it tests ctl
-    "tests/integration/proxy",
-    "--ignore=tests/integration/proxy/test_short_of_memory.py",  # ASan cannot run in a limited address space
-    "--deselect=tests/integration/proxy/test_replies_to_writes.py::test_slow_workers",
-    "--deselect=tests/integration/proxy/test_replies_to_writes.py::test_forwarded_writes_pause",
+    "tests/random/test_copies.py",
+    "tests/random/test_proxy.py",
+    "tests/random/test_replies.py",
+    "tests/integration/proxy/test_hang_ups.py",
+    "tests/integration/proxy/test_links.py",
+    "tests/integration/proxy/test_messages.py",
+    "tests/integration/proxy/test_requests.py",
+    "tests/integration/proxy/test_scripts.py",
+    "tests/integration/proxy/test_transactions.py",
     "tests/integration/cluster/test_bus_messages.py",
     "tests/integration/engine/test_compression.py::test_every_command_sees_the_plain_string",
     "tests/integration/engine/test_compression.py::test_a_promoted_replica_compresses_what_a_load_would",
@@ -86,6 +87,13 @@ NODE_RUN = [
     "tests/integration/persistence/test_synced_writes.py::test_syncs_beside_workers_and_rewrites",
     "tests/integration/search/test_search_model.py",
 ]
+UNFIT = [
+    "--ignore=tests/random/test_no_harm.py",  # it tests ctl
+    "--ignore=tests/integration/proxy/test_short_of_memory.py",  # ASan cannot run in a limited address space
+    "--deselect=tests/integration/proxy/test_replies_to_writes.py::test_slow_workers",
+    "--deselect=tests/integration/proxy/test_replies_to_writes.py::test_forwarded_writes_pause",
+]
+"""These are left out when their folders are given as arguments."""
 LOCK_ASSERTIONS = "tests/node/workers/test_assertions.py"
 THREAD_RUN = [
     "tests/random/test_workers.py",
@@ -178,7 +186,7 @@ def _build(sanitizer: str, modules: Sequence[str]) -> None:
 
 
 def _passes(sanitized: Sanitized, python: Path | str, tests: list[str], **variables: str) -> bool:
-    command = [python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto"]
+    command = [python, "-m", "pytest", "-m", "not slow", "--numprocesses", "auto", *UNFIT]
     command += ["--max-worker-restart", "0"]  # a new worker would repeat the test, and its report
     failed = subprocess.run([*command, *tests], cwd=ROOT, env=os.environ | variables, check=False).returncode
     if reports := sanitized.reports():
@@ -193,16 +201,22 @@ def _self_test(*arguments: str) -> bool:
 
 def _address_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
     _build("address", ())
-    if not arguments:
+    runs, node_run = RUNS, NODE_RUN
+    if arguments:
+        in_process = [path for path in arguments if path.startswith("tests/node")]
+        runs = dict.fromkeys(RUNS, in_process) if in_process else {}
+        node_run = [path for path in arguments if path not in in_process]
+    else:
         yield _self_test("tests/node/engine/core/test_bounds.py")
         yield _self_test(LOCK_ASSERTIONS, "-k", "address")
+    if node_run:
         sanitized = Sanitized(directory / "nodes", "address")
         print("With the nodes under ASan and UBSan, and records from malloc:", flush=True)
-        yield _passes(sanitized, PYTHON, NODE_RUN, **{NODE_PYTHON: str(sanitized.python)})
-    for allocator, tests in RUNS.items():
+        yield _passes(sanitized, PYTHON, node_run, **{NODE_PYTHON: str(sanitized.python)})
+    for allocator, tests in runs.items():
         sanitized = Sanitized(directory, "address", allocator=allocator)
         print(f"Under ASan and UBSan, with records from {allocator}:", flush=True)
-        yield _passes(sanitized, sanitized.python, arguments or tests)
+        yield _passes(sanitized, sanitized.python, tests)
 
 
 def _thread_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
