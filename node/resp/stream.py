@@ -191,7 +191,7 @@ class TlsClient(NamedTuple):
     the host being connected to.
     """
 
-    context: ssl.SSLContext
+    context: "ssl.SSLContext"  # noqa: UP037  NamedTuple would evaluate it, and so make ctl import ssl
     server_name: str | None = None
 
 
