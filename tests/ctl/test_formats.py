@@ -122,7 +122,7 @@ def test_a_backup_is_intact(folder: Path) -> None:
     assert sum(isinstance(item, Library) for item in items) == 3
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("commit", "values"), [("71b9b744", [b"012", b"0123"]), ("e2f0ad68", [b"012"]), ("7ad9cb01", [b"012"])]
 )

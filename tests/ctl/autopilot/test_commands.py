@@ -104,7 +104,7 @@ def test_the_nodes_of_the_file_override_an_exported_address(ctl: Any, tmp_path: 
         assert "settled" in ctl("autopilot", file, *ONCE, SHOAL_ADDR=f"redis://:secret@{own.address}")
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_nodes_that_all_return_at_new_addresses_are_rejoined(
     ctl: Any, tmp_path: Path, free_run: Callable[[int], int], server: str
 ) -> None:
@@ -156,6 +156,7 @@ def test_start_does_not_wait_for_a_forgotten_node(ctl: Any) -> None:
         assert [node.port for node in ctl.cluster.nodes] == [primary.port]
 
 
+@pytest.mark.slow
 def test_two_autopilots_form_one_cluster(
     tmp_path: Path, redis_server_path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

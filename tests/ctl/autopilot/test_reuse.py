@@ -12,13 +12,14 @@ from waiting import wait_until
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.quick
 def test_a_spare_that_claims_a_few_slots_is_not_a_second_cluster(clusters: Any) -> None:
     ours = clusters.build(*clusters.three_shards())
     spare = clusters.build(clusters.node("s", "10.0.0.9", "5 77"))
     assert choose_cluster([spare, ours], (), [view.address for view in (*ours.views, *spare.views)]) is ours
 
 
-@pytest.mark.parametrize("appendonly", ["no", "yes"])
+@pytest.mark.parametrize("appendonly", [pytest.param("no", marks=pytest.mark.cache_mode), "yes"])
 def test_a_removed_replica_has_a_new_id_and_restarts_empty(ctl: Any, tmp_path: Path, appendonly: str) -> None:
     config = {"appendonly": appendonly, "cluster-node-timeout": 60_000}
     with Cluster(shards=1, replicas=1, config=config) as cluster:

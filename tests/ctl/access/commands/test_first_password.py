@@ -92,7 +92,11 @@ def test_check_finds_a_login_that_would_be_refused(
     ("settings", "reason"),
     [
         (("masterauth", "left-over"), "masterauth is set, but no password is required"),
-        (("masterauth", "any", "masteruser", "gone"), "the user gone is missing or disabled"),
+        pytest.param(
+            ("masterauth", "any", "masteruser", "gone"),
+            "the user gone is missing or disabled",
+            marks=pytest.mark.slow,
+        ),
     ],
 )
 def test_check_finds_a_login_that_the_nodes_do_not_expect(
@@ -125,14 +129,15 @@ def test_check_finds_a_refused_login_among_servers_with_sentinels(
     assert refused_logins(watched, verb="doctor") == [finding]
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("old", "new", "changed", "line"),
     [
         ("old", "new", 1, "resume"),
         ("old", "new", 2, "rollback"),
         ("", "new", 1, "rollback"),
-        ("old", "", 1, "resume"),
-        ("old", "new", 1, "rollback --password=new --addr={port}"),
+        pytest.param("old", "", 1, "resume", marks=pytest.mark.slow),
+        pytest.param("old", "new", 1, "rollback --password=new --addr={port}", marks=pytest.mark.slow),
     ],
 )
 def test_a_change_that_dies_between_two_passwords_can_be_ended(
@@ -159,6 +164,7 @@ def test_a_change_that_dies_between_two_passwords_can_be_ended(
     assert "nothing is unfinished" in ctl("resume")
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("server", SERVERS[:2])
 def test_create_sets_the_password(ctl: Any, free_run: Callable[[int], int], server: str) -> None:
     port, password = free_run(4), 'a "sesame"\\ é\nport 1'
@@ -211,6 +217,7 @@ def test_create_says_that_an_existing_cluster_gets_no_password(ctl: Any, create:
     assert "PASSWORD@" not in said
 
 
+@pytest.mark.guarantee
 def test_create_notices_that_an_acl_file_leaves_the_nodes_open(
     ctl: Any, watched: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:

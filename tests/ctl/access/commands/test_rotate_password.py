@@ -20,7 +20,7 @@ from verbs import RunningVerb
 from verbs import begun as begun_verb
 from waiting import PACE_S, wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 OLD, NEW = "old secret", "new'secret"
 QUIET = ("--quiet-for", "1", "--yes")
@@ -39,8 +39,10 @@ def begun(ctl: Any, *args: str) -> AbstractContextManager[RunningVerb]:
 
 SERVERS = [
     "shoal",
-    pytest.param("redis-8/redis-server", marks=pytest.mark.needs("redis-8/redis-server")),
-    pytest.param("valkey-9/valkey-server", marks=pytest.mark.needs("valkey-9/valkey-server")),
+    pytest.param("redis-8/redis-server", marks=[pytest.mark.needs("redis-8/redis-server"), pytest.mark.slow]),
+    pytest.param(
+        "valkey-9/valkey-server", marks=[pytest.mark.needs("valkey-9/valkey-server"), pytest.mark.slow]
+    ),
 ]
 
 
@@ -90,6 +92,7 @@ def test_rotation_survives_a_stopped_node_and_a_failover(ctl: Any, free_run: Cal
     wait_until(lambda: "cluster ok" in ctl("status"), "all replicas follow")
 
 
+@pytest.mark.costly
 def test_rotation_follows_all_nodes_to_new_addresses(ctl: Any, free_run: Callable[[int], int]) -> None:
     first = free_run(4)
     ports = create(ctl, first, "--replicas", "0", nodes=2)
@@ -121,6 +124,7 @@ def role(port: int) -> str:
         return str(client.info("replication")["role"])
 
 
+@pytest.mark.costly
 def test_the_autopilot_is_named_without_its_status(ctl: Any, free_run: Callable[[int], int]) -> None:
     [port] = create(ctl, free_run(1), "--replicas", "0", nodes=1)
     with Redis(port=port, password=OLD, client_name=f"{REPORTS}:%7B%22who%22%7D") as client:
@@ -194,6 +198,7 @@ def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
     assert "nothing to do: app already has this password on all nodes" in already
 
 
+@pytest.mark.costly
 @pytest.mark.needs("redis-8/redis-server")
 def test_a_refused_client_restores_the_old_password_on_servers_without_login_tracking(
     ctl: Any, free_run: Callable[[int], int]
@@ -226,6 +231,7 @@ def test_a_refused_client_restores_the_old_password_on_servers_without_login_tra
     assert not any(takes(port, OLD) for port in ports)
 
 
+@pytest.mark.costly
 def test_usage_errors_are_immediate_and_print_no_password(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -252,7 +258,8 @@ def test_usage_errors_are_immediate_and_print_no_password(
     assert "nothing is unfinished" in ctl("resume")
 
 
-@pytest.mark.parametrize("has_sentinels", [False, True])
+@pytest.mark.costly
+@pytest.mark.parametrize("has_sentinels", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_start_names_the_rotation_that_a_node_has_missed(
     ctl: Any, watched: Any, free_run: Callable[[int], int], has_sentinels: bool
 ) -> None:

@@ -13,7 +13,7 @@ from small_clusters import Create, kill_command, send
 from verbs import begun
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
 def test_both_passwords_outlast_a_restart_during_the_wait(ctl: Any, create: Create) -> None:
@@ -42,7 +42,7 @@ def test_a_rotation_ends_although_a_node_cannot_save_the_shared_users(ctl: Any, 
     )
 
 
-@pytest.mark.parametrize("others_run", [True, False])
+@pytest.mark.parametrize("others_run", [pytest.param(True, marks=pytest.mark.slow), False])
 def test_a_node_that_was_stopped_works_after_a_rotation(ctl: Any, create: Create, others_run: bool) -> None:
     port = create(2, 1, "--password=old-secret", "--node-option=masterauth=old-secret")
     ctl("stop", str(port + 1))
@@ -57,6 +57,7 @@ def test_a_node_that_was_stopped_works_after_a_rotation(ctl: Any, create: Create
     assert not [conf for conf in ctl.directory.glob("*/node.conf") if "old-secret" in conf.read_text()]
 
 
+@pytest.mark.slow
 def test_a_spare_of_the_autopilot_gets_the_new_password(ctl: Any, tmp_path: Path) -> None:
     with Cluster(shards=1, replicas=0, config={"requirepass": "old"}) as cluster:
         member, spare = cluster.nodes[0], cluster.start_node()

@@ -101,7 +101,10 @@ def quiet_check(made: Any) -> None:
     wait_until(lambda: made.json("check", status=None)["ok"], "no problem is found")
 
 
-@pytest.mark.parametrize("way", [(), ("--no-atomic",)], ids=["best", "migrate"])
+@pytest.mark.guarantee
+@pytest.mark.parametrize(
+    "way", [(), pytest.param(("--no-atomic",), marks=pytest.mark.slow)], ids=["best", "migrate"]
+)
 def test_clients_do_not_notice_a_reshard_and_its_reversal(made: Any, way: tuple[str, ...]) -> None:
     first, *_ = ports(made)
     fill(made, 2000)
@@ -223,6 +226,7 @@ def test_a_setting_is_set_on_all_nodes_or_on_none(made: Any) -> None:
     assert {reply[1] for reply in replies.values()} == {"79"}
 
 
+@pytest.mark.slow
 def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_redis: Any) -> None:
     """Nodes take no names in CLUSTER MEET."""
     new = start_redis("--cluster-enabled", "yes").port

@@ -75,6 +75,7 @@ def test_a_replica_that_is_ahead_is_promoted_only_by_force(ctl: Any, create: Cre
     ctl("failover", str(port + 1), "--force", "--yes")
 
 
+@pytest.mark.slow
 def test_a_restore_warns_if_the_whole_cluster_is_ahead(
     ctl: Any, create: Create, clocks: Clocks, tmp_path: Path
 ) -> None:
@@ -86,6 +87,7 @@ def test_a_restore_warns_if_the_whole_cluster_is_ahead(
     assert f"{AHEAD} ctl's" in " ".join(ctl.json("restore", backup, "--replace", "--yes")["notes"])
 
 
+@pytest.mark.slow
 def test_sentinels_are_asked_for_a_replica_that_is_ahead_only_after_a_confirmation(
     watched: Any, free_run: Callable[[int], int], clocks: Clocks
 ) -> None:
@@ -97,6 +99,7 @@ def test_sentinels_are_asked_for_a_replica_that_is_ahead_only_after_a_confirmati
     assert AHEAD in watched("failover", status=2)
 
 
+@pytest.mark.slow
 def test_a_backup_names_a_wrong_clock_and_tests_only_unexpired_keys(
     ctl: Any, create: Create, clocks: Clocks, tmp_path: Path
 ) -> None:
@@ -108,6 +111,7 @@ def test_a_backup_names_a_wrong_clock_and_tests_only_unexpired_keys(
     assert taken["tested_keys"] == 1
 
 
+@pytest.mark.slow
 def test_a_repair_moves_no_keys_to_a_primary_that_is_ahead(ctl: Any, create: Create, clocks: Clocks) -> None:
     ahead = create(2, 0, clocks.option)
     send(ahead + 1, "HSETEX {a}hash EX 1800 FIELDS 1 field kept")

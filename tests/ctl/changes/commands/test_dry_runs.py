@@ -45,6 +45,7 @@ def test_a_dry_run_needs_the_lock_and_no_unfinished_change(
     refused("fix", "is not ctl's lock")
 
 
+@pytest.mark.slow
 def test_the_autopilot_foresees_that_a_move_is_refused(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 0)
     (shape := tmp_path / "shape.toml").write_text("shards = 1\nreplicas = 1\n")

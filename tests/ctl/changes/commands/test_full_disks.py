@@ -20,7 +20,9 @@ def prevent_new_files(port: int, folder: Path) -> None:
     shutil.rmtree(folder)
 
 
-@pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server"])
+@pytest.mark.parametrize(
+    "server", ["redis-8/redis-server", pytest.param("valkey-9/valkey-server", marks=pytest.mark.slow)]
+)
 def test_changes_wait_for_a_copy_that_would_survive(
     ctl: Any, create: Create, tmp_path: Path, server: str
 ) -> None:

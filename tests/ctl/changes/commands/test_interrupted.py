@@ -15,7 +15,7 @@ from programs import program
 from small_clusters import Create, half_move, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 SLOT = key_slot(b"a")
 STAYS_UP = ("--", "--cluster-require-full-coverage", "no", "--cluster-replica-no-failover", "yes")
@@ -59,6 +59,7 @@ def test_a_slot_that_is_half_moved_back_keeps_its_keys(ctl: Any, create: Create,
     assert send(port + (verb == "rollback"), "GET a") == "kept"
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("verb", ["resume", "rollback"])
 def test_a_write_on_the_target_outlives_a_source_that_has_the_key_again(
     ctl: Any, create: Create, verb: str
@@ -77,7 +78,7 @@ def test_a_write_on_the_target_outlives_a_source_that_has_the_key_again(
     assert send(port + (verb == "rollback"), "GET a") == "newer"
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_resume_compares_members_and_expiry_times(ctl: Any, create: Create, server: str) -> None:
     """The payloads of equal sets differ between nodes, and a payload has no TTL."""
     port = create(2, 0, "--server", server if server == "shoal" else program(server))
@@ -125,6 +126,7 @@ def test_a_copy_that_ctl_knows_nothing_of_is_left_to_the_operator(ctl: Any, crea
     assert send(port, "GET a") == "newer"
 
 
+@pytest.mark.costly
 def test_a_deleted_key_that_is_back_is_reported_once(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     stop_with_a_leftover(ctl, port, sees_reply=True)
@@ -134,6 +136,7 @@ def test_a_deleted_key_that_is_back_is_reported_once(ctl: Any, create: Create) -
     assert send(port, "GET a") == "kept"
 
 
+@pytest.mark.slow
 def test_a_copy_is_no_leftover_once_the_slot_was_closed_by_hand(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     stop_with_a_leftover(ctl, port, sees_reply=True)
@@ -176,6 +179,7 @@ def test_a_rollback_deletes_no_new_node_that_serves_by_now(ctl: Any, create: Cre
     assert send(port + 1, "GET a") == "kept"
 
 
+@pytest.mark.slow
 def test_a_rollback_returns_the_replica_of_a_drained_primary(ctl: Any, create: Create) -> None:
     port = create(1, 0)
     ctl("add-node", "--yes")
@@ -215,6 +219,7 @@ def test_resume_takes_no_replica_from_a_dead_primary(ctl: Any, create: Create) -
     assert send(port + 3, "DBSIZE") == 1
 
 
+@pytest.mark.costly
 def test_a_node_that_has_joined_since_the_plan_gets_its_settings_too(ctl: Any, create: Create) -> None:
     """A rotation of certificates pauses between such steps, and would lock the node out."""
     port = create(1, 0)
@@ -223,7 +228,8 @@ def test_a_node_that_has_joined_since_the_plan_gets_its_settings_too(ctl: Any, c
     assert send(port + 1, "CONFIG GET maxmemory-samples") == ["maxmemory-samples", "7"]
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.slow
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_a_rollback_leaves_an_empty_primary_as_it_was(ctl: Any, create: Create, server: str) -> None:
     port = create(1, 0, "--server", server if server == "shoal" else program(server))
     ctl("add-node", "--yes")

@@ -20,7 +20,7 @@ from small_clusters import SETSLOT, Create, half_move, send
 from verbs import begun
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 BRIEFLY = ("--warm-up", "0", "--keys", "1", "--client-timeout-ms", "30000", "--yes")
 
@@ -41,7 +41,7 @@ def test_the_replica_of_a_dead_primary_is_not_removed(ctl: Any, create: Create, 
     assert "may have the only copy" in ctl("remove-node", str(port + 3), "--yes", status=1)
 
 
-@pytest.mark.parametrize("slot_is", ["open", "closed"])
+@pytest.mark.parametrize("slot_is", ["open", pytest.param("closed", marks=pytest.mark.slow)])
 def test_the_target_of_an_abandoned_move_is_not_removed(ctl: Any, create: Create, slot_is: str) -> None:
     source = create(1, 0)
     ctl("add-node", "--yes")
@@ -70,6 +70,7 @@ def test_fix_forgets_a_node_only_if_it_is_still_dead(
     assert send(port + 1, "KEYS a") == ["a"]
 
 
+@pytest.mark.costly
 def test_a_saved_repair_gives_up_a_dead_primary(ctl: Any, create: Create, tmp_path: Path) -> None:
     port, plan = create(1, 0), str(tmp_path / "plan")
     ctl("add-node", "--yes")
@@ -82,7 +83,11 @@ def test_a_saved_repair_gives_up_a_dead_primary(ctl: Any, create: Create, tmp_pa
     assert send(port, "CLUSTER NODES").endswith(" 0-16383\n")
 
 
-@pytest.mark.parametrize("kind", ["kill --duration 0.1", "restart-rolling"])
+@pytest.mark.costly
+@pytest.mark.cache_mode
+@pytest.mark.parametrize(
+    "kind", ["kill --duration 0.1", pytest.param("restart-rolling", marks=pytest.mark.slow)]
+)
 def test_a_drill_restarts_no_lone_node_without_files(ctl: Any, create: Create, kind: str) -> None:
     port = create(1, 0, "--node-option=save=")
     said = replace(ctl, group="drill")(*kind.split(), *BRIEFLY, status=None)
@@ -90,7 +95,12 @@ def test_a_drill_restarts_no_lone_node_without_files(ctl: Any, create: Create, k
     assert "a restart would lose its data" in said
 
 
-@pytest.mark.parametrize(("server", "replicas"), [("shoal", 0), ("shoal", 1), ("redis-server", 1)])
+@pytest.mark.costly
+@pytest.mark.cache_mode
+@pytest.mark.parametrize(
+    ("server", "replicas"),
+    [("shoal", 0), ("shoal", 1), pytest.param("redis-server", 1, marks=pytest.mark.slow)],
+)
 def test_a_drill_kills_no_keys_that_were_there_before(
     ctl: Any, create: Create, server: str, replicas: int
 ) -> None:
@@ -135,6 +145,7 @@ def test_a_replica_that_has_skipped_writes_is_not_promoted(ctl: Any, create: Cre
     assert send(port + 1, "LLEN list") == 1
 
 
+@pytest.mark.costly
 def test_hashes_with_different_ttls_of_fields_are_two_values(ctl: Any, create: Create) -> None:
     target = create(2, 0)
     send(source := target + 1, "DEL a", "HSET a f v g w", "HEXPIRE a 5000 FIELDS 1 f")
@@ -159,7 +170,9 @@ def test_sentinels_remove_nothing_while_the_primary_is_dead(
         assert f"the primary 127.0.0.1:{port} does not answer" in said
 
 
-@pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server"])
+@pytest.mark.parametrize(
+    "server", ["redis-8/redis-server", pytest.param("valkey-9/valkey-server", marks=pytest.mark.slow)]
+)
 def test_a_move_deletes_no_keys_that_were_left_on_its_target(
     ctl: Any, create: Create, server: str, tmp_path: Path
 ) -> None:
@@ -174,6 +187,7 @@ def test_a_move_deletes_no_keys_that_were_left_on_its_target(
     assert send(port, "GET a") == "kept"
 
 
+@pytest.mark.costly
 def test_idle_times_that_are_not_recorded_do_not_decide(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -200,7 +214,7 @@ def test_fix_forgets_no_node_that_only_ctl_cannot_reach(ctl: Any, create: Create
     assert "a live node cannot be forgotten" in said
 
 
-@pytest.mark.parametrize("option", ["--force", "--takeover"])
+@pytest.mark.parametrize("option", [pytest.param("--force", marks=pytest.mark.slow), "--takeover"])
 def test_an_empty_replica_does_not_replace_a_node_with_data(
     ctl: Any, create: Create, option: str, redis_server_path: str
 ) -> None:
@@ -228,6 +242,7 @@ def test_the_replica_of_an_emptied_primary_is_not_removed(
     assert "may have the only copy" in ctl("remove-node", str(port + 1), "--yes", status=1)
 
 
+@pytest.mark.cache_mode
 def test_sentinels_keep_the_replica_of_an_emptied_primary(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
@@ -255,6 +270,7 @@ def test_the_replica_of_a_dead_target_is_not_removed(ctl: Any, create: Create) -
     assert "may have the only copy" in ctl("remove-node", str(port + 2), "--yes", status=1)
 
 
+@pytest.mark.costly
 def test_keys_that_redis_hides_are_not_removed_with_their_node(ctl: Any, create: Create) -> None:
     port = create(2, 0, "--server", program("redis-8/redis-server"))
     half_move(port + 1, port)
@@ -266,8 +282,9 @@ def test_keys_that_redis_hides_are_not_removed_with_their_node(ctl: Any, create:
     ctl("remove-node", str(port), "--dry-run")
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("group", ["cluster", "sentinel"])
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_the_start_of_a_crashed_primary_destroys_no_writes_of_its_replica(
     ctl: Any, create: Create, watched: Any, free_run: Callable[[int], int], group: str, server: str
 ) -> None:
@@ -298,6 +315,16 @@ def test_the_start_of_a_crashed_primary_destroys_no_writes_of_its_replica(
         assert b"unsaved" in second.read_bytes()
 
 
+def test_a_crashed_durable_primary_starts_with_all_its_writes(ctl: Any, create: Create) -> None:
+    port = create(2, 1)
+    send(port, "SET b acknowledged")
+    os.kill(ctl.cluster.nodes[0].process.pid, signal.SIGKILL)
+    wait_until(lambda: not ctl.cluster.nodes[0].running, "it has ended")
+    ctl("start")
+    assert send(port, "GET b") == send(port + 1, "READONLY", "GET b") == "acknowledged"
+
+
+@pytest.mark.slow
 def test_a_drill_that_ends_before_the_election_keeps_earlier_keys(ctl: Any, create: Create) -> None:
     port = create(6, 1, "--server", program("redis-server"))
     send(port, "SET b kept")
@@ -308,6 +335,8 @@ def test_a_drill_that_ends_before_the_election_keeps_earlier_keys(ctl: Any, crea
     assert send(port, "GET b") == "kept"
 
 
+@pytest.mark.costly
+@pytest.mark.cache_mode
 def test_a_drill_spares_a_primary_whose_replica_was_lost_during_the_question(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -318,6 +347,8 @@ def test_a_drill_spares_a_primary_whose_replica_was_lost_during_the_question(
     assert "No fault was injected" in said
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_a_primary_starts_again_after_a_handover_that_did_not_happen(ctl: Any, create: Create) -> None:
     port = create(2, 1, "--node-option=shutdown-on-sigterm=failover", "--node-option=loglevel=warning")
     send(port, "SET a kept", "WAIT 1 0")
@@ -327,7 +358,9 @@ def test_a_primary_starts_again_after_a_handover_that_did_not_happen(ctl: Any, c
     assert send(port, "KEYS a") == ["a"]
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.costly
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_a_replica_that_was_stopped_long_ago_is_not_ahead(ctl: Any, create: Create, server: str) -> None:
     port = create(2, 1, "--server", server if server == "shoal" else program(server))
     send(port, "CONFIG SET repl-backlog-ttl 1", "SET b deleted", "WAIT 1 0")
@@ -345,7 +378,11 @@ def await_aof(port: int) -> None:
     wait_until(lambda: not any(map(send(port, "INFO").get, states)), "it has an AOF")
 
 
-@pytest.mark.parametrize(("server", "replica"), [("shoal", "stopped"), ("redis-server", "running")])
+@pytest.mark.cache_mode
+@pytest.mark.parametrize(
+    ("server", "replica"),
+    [("shoal", "stopped"), pytest.param("redis-server", "running", marks=pytest.mark.slow)],
+)
 def test_a_replica_keeps_what_the_aof_of_its_primary_may_lack(
     ctl: Any, create: Create, server: str, replica: str
 ) -> None:
@@ -368,6 +405,7 @@ def test_a_replica_keeps_what_the_aof_of_its_primary_may_lack(
     assert send(port, "GET b") == "later"
 
 
+@pytest.mark.cache_mode
 def test_a_replica_with_the_later_snapshot_takes_over_after_a_power_failure(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     send(port, "SAVE", "SET b later", "WAIT 1 0")
@@ -381,6 +419,8 @@ def test_a_replica_with_the_later_snapshot_takes_over_after_a_power_failure(ctl:
     assert send(port + 1, "GET b") == "later"
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_a_drill_saves_a_primary_whose_replica_would_copy_it(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     ctl("call", "CONFIG", "SET", "replica-refuse-empty-primary", "no")
@@ -389,6 +429,7 @@ def test_a_drill_saves_a_primary_whose_replica_would_copy_it(ctl: Any, create: C
     assert send(port, "GET b") == "kept"
 
 
+@pytest.mark.slow
 def test_fix_evicts_nothing_for_keys_that_redis_hides(ctl: Any, create: Create, tmp_path: Path) -> None:
     port, plan = create(2, 0, "--server", program("redis-8/redis-server")), str(tmp_path / "plan")
     send(port + 1, "SETRANGE a 20000000 x", "SET {a}other kept")
@@ -403,6 +444,7 @@ def test_fix_evicts_nothing_for_keys_that_redis_hides(ctl: Any, create: Create, 
     assert send(port + 1, "EXISTS a {a}other") == 2
 
 
+@pytest.mark.slow
 def test_fix_finds_hidden_keys_of_a_slot_without_an_owner(ctl: Any, create: Create) -> None:
     stays_up = "--node-option=cluster-require-full-coverage=no"
     port = create(2, 0, "--server", program("redis-8/redis-server"), stays_up)
@@ -426,12 +468,14 @@ def test_a_rollback_closes_the_slot_that_resume_has_refused(ctl: Any, create: Cr
     assert "no slot is open" in ctl("resume")
 
 
+@pytest.mark.costly
 def test_nothing_is_claimed_about_a_silent_primary(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     ctl("stop", str(port + 1))
     assert f"{port + 1} does not answer, and may have open slots" in ctl("resume")
 
 
+@pytest.mark.costly
 def test_a_kept_copy_outlasts_its_node_but_not_the_cluster(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     send(port + 1, "SAVE")
@@ -444,6 +488,7 @@ def test_a_kept_copy_outlasts_its_node_but_not_the_cluster(ctl: Any, create: Cre
     assert not [*ctl.directory.glob("kept-*")]
 
 
+@pytest.mark.cache_mode
 def test_the_aof_of_a_crashed_primary_outlasts_its_removal(ctl: Any, create: Create) -> None:
     options = ("appendonly=yes", "appendfsync=always", "enable-debug-command=yes")
     port = create(2, 1, *(f"--node-option={each}" for each in options))
@@ -455,7 +500,7 @@ def test_the_aof_of_a_crashed_primary_outlasts_its_removal(ctl: Any, create: Cre
     assert any(b"unreplicated" in file.read_bytes() for file in ctl.directory.glob("kept-*/*/*.aof"))
 
 
-@pytest.mark.parametrize("then", ["remove", "stop and remove"])
+@pytest.mark.parametrize("then", ["remove", pytest.param("stop and remove", marks=pytest.mark.slow)])
 def test_the_aof_of_a_durable_primary_outlasts_its_removal(ctl: Any, create: Create, then: str) -> None:
     port = create(2, 1, *OR_ALONE, "--witness")
     send(port, "SET b confirmed")

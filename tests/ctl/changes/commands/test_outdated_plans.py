@@ -42,6 +42,7 @@ def test_a_joining_node_is_compared_when_it_joins(ctl: Any, create: Create, tmp_
     assert "not copied: one" in " ".join(ctl.json("apply", plan, "--yes")["notes"])
 
 
+@pytest.mark.slow
 def test_a_spare_lacks_no_later_user_without_a_note(ctl: Any, create: Create, tmp_path: Path) -> None:
     port, plan = create(1, 0), str(tmp_path / "plan")
     ctl("add-node", "--yes")
@@ -69,6 +70,7 @@ def test_a_joining_node_names_what_could_not_be_read(ctl: Any, create: Create) -
     assert "FUNCTION LIST" in ctl("add-node", "--yes")
 
 
+@pytest.mark.guarantee
 def test_a_replica_that_was_emptied_during_the_question_is_not_promoted(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -82,6 +84,7 @@ def test_a_replica_that_was_emptied_during_the_question_is_not_promoted(
     assert "may have the only copy" in ctl("failover", str(port + 1), "--takeover", status=1)
 
 
+@pytest.mark.guarantee
 def test_a_resumed_rotation_saves_what_the_interrupted_one_has_set(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -100,6 +103,7 @@ def test_a_resumed_rotation_saves_what_the_interrupted_one_has_set(
     assert hash_of("old") not in (ctl.directory / str(port) / "node.conf").read_text()
 
 
+@pytest.mark.slow
 def test_a_drill_names_the_settings_that_it_cannot_save(
     ctl: Any, create: Create, redis_server_path: str
 ) -> None:
@@ -141,6 +145,7 @@ def test_sentinels_do_not_repeat_a_failover_that_ended_during_the_question(
     assert f"{primary + 1} has taken over meanwhile" in watched("failover", status=1)
 
 
+@pytest.mark.slow
 def test_create_takes_no_node_that_has_joined_a_cluster_during_the_question(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,6 +174,7 @@ def test_a_resume_that_gets_no_lock_leaves_no_journal(ctl: Any, create: Create) 
     assert "unfinished-change" not in ctl("check", "--json", status=None)
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("rules", "left"),
     [("<leaked >third", "old third"), ("<leaked <old >third", "third"), ("<leaked <old", "old leaked")],
@@ -185,6 +191,7 @@ def test_a_rollback_keeps_later_changes_of_passwords(ctl: Any, create: Create, r
         assert {*client.acl_getuser("app")["passwords"]} == {*map(hash_of, left.split())}
 
 
+@pytest.mark.slow
 def test_a_failover_by_sentinels_keeps_edits(watched: Any, primary: int) -> None:
     for node in watched.cluster.servers:
         conf = watched.cluster.conf_path(node)
@@ -197,6 +204,7 @@ def test_a_failover_by_sentinels_keeps_edits(watched: Any, primary: int) -> None
         assert "777" in send(port, "CONFIG GET timeout")
 
 
+@pytest.mark.guarantee
 def test_a_rollback_spreads_no_password_that_one_node_has_kept(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     ctl("call", "ACL", "SETUSER", "app", "on", ">old", ">leaked", "+@all")

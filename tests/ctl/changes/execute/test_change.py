@@ -24,7 +24,7 @@ from ctl.slots.execute.move_step import open_slots
 from ctl.slots.plan.progress import MoveProgress
 from gossip.slots import SlotSet, key_slot
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 KEYS = 12
 # One more for each of the two groups that the third primary has not heard of in time, and is notified.

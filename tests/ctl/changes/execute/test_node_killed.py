@@ -36,8 +36,8 @@ from gossip.slots import SlotSet, key_slot
 KEYS = 8
 CHANGING = ("MIGRATE", "SETSLOT")
 DEADLINE_S = 60.0
-OPTIONS = (("save", '""'), ("cluster-node-timeout", "5000"))  # a killed node is noticed sooner: it refuses
-DURABLE = (("appendonly", "yes"), ("appendfsync", "always"))  # everysec postpones writes on a slow disk
+OPTIONS = (("cluster-node-timeout", "5000"),)  # a killed node is noticed sooner: it refuses
+DURABLE = (("appendonly", "yes"), ("appendfsync", "always"))  # the default of Shoal, but not of Redis
 SLOTS = SlotSet([6001, 6002, 6003])
 # A group is opened at the target and at the source, its keys are sent, it is closed at the target and at the
 # source; others have heard of it then. Groups have 2 slots and 1. Shoal nodes get a MIGRATE for each slot,
@@ -239,7 +239,7 @@ def make_scene(
         which = (server[0], replicas)
         if which not in scenes:
             count = 3 * (1 + replicas)
-            directives = OPTIONS if replicas else OPTIONS + DURABLE
+            directives = OPTIONS if server == OWN_SERVER else OPTIONS + DURABLE
             directory = tmp_path_factory.mktemp("killed") / "shoal"
             spec = LocalSpec(
                 directory, "127.0.0.1", free_run(count), count, replicas, server, directives, Credentials()
@@ -288,7 +288,7 @@ async def killed_everywhere(scene: Scene, executioner: type[Executioner], victim
     raise AssertionError("it never came to its end")
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("victim", "step"), [("source", WITH_REPLICAS_MIGRATE), ("target", WITH_REPLICAS_CLOSE_SOURCE)]
 )

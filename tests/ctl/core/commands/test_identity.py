@@ -107,7 +107,9 @@ def tunnel() -> Iterator[Tunnel]:
         yield tunnel
 
 
-@pytest.fixture(scope="module", params=["shoal", *PEERS])
+@pytest.fixture(
+    scope="module", params=["shoal", *(pytest.param(peer, marks=pytest.mark.slow) for peer in PEERS)]
+)
 def any_tunnel(request: pytest.FixtureRequest) -> Iterator[Tunnel]:
     if request.param == "shoal":
         yield request.getfixturevalue("tunnel")
@@ -329,6 +331,7 @@ def test_a_replica_that_is_announced_at_another_server() -> None:
             assert stranger.address in ctl(f"cluster import {primary.address} --reopen --yes")
 
 
+@pytest.mark.slow
 def test_a_server_that_the_sentinels_do_not_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     with Sentinels() as watched, Node() as stranger:
         for sentinel in watched.sentinels:  # a drill starts only while nobody is suspected

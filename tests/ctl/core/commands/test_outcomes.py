@@ -35,7 +35,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.costly
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_a_dry_run_has_the_nodes_check_the_values(ctl: Any, create: Create, server: str) -> None:
     port = create(1, 0, "--server", server if server == "shoal" else program(server))
     before = send(port, "CONFIG GET *")
@@ -47,6 +47,7 @@ def test_a_dry_run_has_the_nodes_check_the_values(ctl: Any, create: Create, serv
     assert send(port, "GET a") == "kept"
 
 
+@pytest.mark.slow
 def test_a_new_node_does_not_pass_for_the_cluster_of_silent_seeds(
     ctl: Any, free_port: Callable[[], int]
 ) -> None:
@@ -105,6 +106,7 @@ def test_a_node_that_was_started_by_hand_does_not_pass_for_stopped(ctl: Any, cre
         assert conf.exists()
 
 
+@pytest.mark.slow
 def test_an_autopilot_leaves_another_cluster_on_its_ports_alone(
     ctl: Any, create: Create, tmp_path: Path
 ) -> None:
@@ -122,6 +124,7 @@ def test_an_autopilot_leaves_another_cluster_on_its_ports_alone(
         other("destroy", "--yes")
 
 
+@pytest.mark.slow
 def test_a_takeover_names_the_shard_that_is_still_down(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,7 +172,7 @@ def test_adopting_a_copy_follows_no_link_to_the_original(ctl: Any, create: Creat
 def test_a_copy_that_shares_the_originals_aof_is_not_adopted(
     ctl: Any, create: Create, tmp_path: Path
 ) -> None:
-    port, disk = create(1, 0, "--node-option=appendonly=yes"), tmp_path / "disk"
+    port, disk = create(1, 0), tmp_path / "disk"
     ctl("stop")
     (aof := ctl.directory / str(port) / "appendonlydir").rename(disk)
     aof.symlink_to(disk)
@@ -179,6 +182,7 @@ def test_a_copy_that_shares_the_originals_aof_is_not_adopted(
         assert ("cp -RL" in copy("adopt-copy", "--yes", status=status)) == bool(status)
 
 
+@pytest.mark.guarantee
 def test_a_takeover_overrides_no_voters_that_are_back(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -213,7 +217,14 @@ def test_linked_directories_do_not_pass_for_removed(ctl: Any, create: Create, tm
     assert str(tmp_path / str(port)) in note
 
 
-@pytest.mark.parametrize("kind", ["kill --duration=0.1", "pause --duration=0.6", "restart-rolling"])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "kill --duration=0.1",
+        pytest.param("pause --duration=0.6", marks=pytest.mark.slow),
+        pytest.param("restart-rolling", marks=pytest.mark.slow),
+    ],
+)
 def test_a_drill_fails_if_its_command_has_stopped_nothing(ctl: Any, create: Create, kind: str) -> None:
     send(create(1, 0), "CONFIG SET cluster-node-timeout 500")
     line = f"{kind} --fault-command=true --heal-command=true --warm-up=0 --keys=1 --client-timeout-ms=30000"
@@ -224,6 +235,7 @@ def test_help_may_be_asked_for_before_a_verb() -> None:
     assert CliRunner().invoke(cli, ["-h", "cluster", "fix"]).exit_code == 0
 
 
+@pytest.mark.slow
 def test_a_new_sentinel_gets_the_users_of_the_others(watched: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(4)
     shape = f"--replicas 1 --sentinels 1 --quorum 1 --base-port {port} --sentinel-port {port + 2}"
@@ -240,6 +252,7 @@ def test_a_new_sentinel_gets_the_users_of_the_others(watched: Any, free_run: Cal
     assert "PONG" in CliRunner().invoke(cli, ["shell", "--sentinel", "PING"], env=watched.environment).output
 
 
+@pytest.mark.slow
 def test_a_new_replica_of_sentinels_logs_in_as_the_others_do(
     watched: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -260,6 +273,7 @@ def test_a_new_replica_of_sentinels_logs_in_as_the_others_do(
         assert spare.config_get(*login) == login
 
 
+@pytest.mark.guarantee
 def test_a_resumed_rotation_reaches_a_node_that_has_missed_the_new_password(
     ctl: Any, create: Create, redis_server_path: str
 ) -> None:
@@ -276,6 +290,7 @@ def test_a_resumed_rotation_reaches_a_node_that_has_missed_the_new_password(
     wait_until(has_new_password, not_yet=(RedisError,))
 
 
+@pytest.mark.slow
 def test_a_running_sentinel_joins_with_the_user_of_ctl(
     watched: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -290,7 +305,8 @@ def test_a_running_sentinel_joins_with_the_user_of_ctl(
         assert "auth-user" in conf.read_text()
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-8/redis-server"])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-8/redis-server", marks=pytest.mark.slow)])
 def test_an_undone_requirepass_leaves_the_passwords_as_they_were(
     ctl: Any, create: Create, server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -327,7 +343,8 @@ def users_between_requests(client: Redis, monkeypatch: pytest.MonkeyPatch) -> se
     return seen
 
 
-@pytest.mark.parametrize("options", [(), ("--no-rewrite",)])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("options", [(), pytest.param(("--no-rewrite",), marks=pytest.mark.slow)])
 def test_an_unchanged_requirepass_replaces_other_passwords(
     ctl: Any, create: Create, options: tuple[str, ...]
 ) -> None:
@@ -340,6 +357,7 @@ def test_an_unchanged_requirepass_replaces_other_passwords(
         assert "old password are refused" in said
 
 
+@pytest.mark.guarantee
 def test_ctl_keeps_its_login_if_a_new_password_cannot_be_saved(ctl: Any, create: Create) -> None:
     send(create(1, 0), "ACL SETUSER default -config|rewrite -cluster|share")
     assert "resume" in ctl("set-config", "requirepass", "new", "--yes", status=1)
@@ -370,6 +388,7 @@ def test_a_rollback_notices_steps_that_ran_during_its_question(
     assert "meanwhile" in ctl("rollback", status=1)
 
 
+@pytest.mark.slow
 def test_a_rollback_leaves_overridden_voters_alone(ctl: Any, create: Create) -> None:
     port = create(4, 3)
     ctl("voters", *map(str, (port, port + 2, port + 3)), "--yes")
@@ -384,6 +403,7 @@ def test_a_rollback_leaves_overridden_voters_alone(ctl: Any, create: Create) -> 
     assert not journal.path.exists()
 
 
+@pytest.mark.slow
 def test_a_voter_that_blocks_its_own_removal_can_be_replaced(ctl: Any, create: Create) -> None:
     port = create(3, 2)
     journal = journal_of(ctl, f"remove-node {port + 2}")
@@ -401,6 +421,7 @@ def post(url: str, **body: object) -> Any:
         return json.load(reply)
 
 
+@pytest.mark.slow
 def test_the_dashboard_finishes_the_change_that_was_chosen(ctl: Any, create: Create) -> None:
     create(1, 0)
     journals = [journal_of(ctl, f"set-config timeout {seconds}") for seconds in (500, 600)]
@@ -422,6 +443,7 @@ def test_the_dashboard_finishes_the_change_that_was_chosen(ctl: Any, create: Cre
         page.finish(status=None)
 
 
+@pytest.mark.slow
 def test_the_dashboard_changes_the_cluster_that_it_shows(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     options = (f"--addr={port + 1}", "--allow-changes", "--no-browser", "--interval=0.5")
@@ -454,7 +476,8 @@ def test_a_script_stops_after_a_transaction_whose_select_has_failed(ctl: Any, cr
     assert "SELECT failed" in result.output
 
 
-@pytest.mark.parametrize("is_open", [True, False])
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("is_open", [True, pytest.param(False, marks=pytest.mark.slow)])
 def test_a_repair_evicts_no_keys(ctl: Any, create: Create, tmp_path: Path, is_open: bool) -> None:
     port, plan = create(2, 0, "--node-option=maxmemory-policy=volatile-lru"), str(tmp_path / "plan")
     half_move(port + 1, port)
@@ -473,7 +496,9 @@ def test_a_repair_evicts_no_keys(ctl: Any, create: Create, tmp_path: Path, is_op
     assert send(owner, "INFO")["evicted_keys"]
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.guarantee
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_the_aof_is_on_only_once_it_is_written(ctl: Any, create: Create, server: str) -> None:
     port = create(1, 0, "--server", server if server == "shoal" else program(server))
     send(port, f"SET large {secrets.token_hex(500_000)}")
@@ -500,7 +525,7 @@ def test_a_plan_warns_of_a_limit_below_the_data(ctl: Any, create: Create) -> Non
         assert "!" not in ctl("set-config", "maxmemory", limit, "--dry-run")
 
 
-@pytest.mark.parametrize("is_written", [False, True])
+@pytest.mark.parametrize("is_written", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_no_setting_saves_appendonly_while_the_aof_is_missing(
     ctl: Any, create: Create, is_written: bool
 ) -> None:
@@ -519,6 +544,8 @@ def test_no_setting_saves_appendonly_while_the_aof_is_missing(
     send(port, "DEL large")
 
 
+@pytest.mark.guarantee
+@pytest.mark.cache_mode
 def test_the_keys_of_a_removed_primary_stay_on_disk(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     send(port + 1, "SAVE")
@@ -546,7 +573,7 @@ def test_a_joining_node_changes_no_search_index(ctl: Any, create: Create) -> Non
         assert all("ours" in str(send(port, f"FT.INFO {name}")) for name in "ij")
 
 
-@pytest.mark.parametrize("has_user", [False, True])
+@pytest.mark.parametrize("has_user", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_spare_that_another_cluster_has_taken_is_left_alone(
     ctl: Any, create: Create, tmp_path: Path, has_user: bool
 ) -> None:
@@ -565,6 +592,7 @@ def test_a_spare_that_another_cluster_has_taken_is_left_alone(
         assert spare.call("ACL", "LIST") == primary.call("ACL", "LIST")
 
 
+@pytest.mark.slow
 def test_imported_users_undo_no_edit(ctl: Any, create: Create, redis_server_path: str) -> None:
     conf = ctl.directory / str(create(1, 0, "--server", redis_server_path)) / "node.conf"
     conf.write_text(f"{conf.read_text()}timeout 77\n")
@@ -575,6 +603,7 @@ def test_imported_users_undo_no_edit(ctl: Any, create: Create, redis_server_path
     assert "timeout 77" in conf.read_text()
 
 
+@pytest.mark.slow
 def test_a_softly_reset_redis_node_joins_under_a_new_id(ctl: Any, create: Create) -> None:
     create(1, 0, "--server", server := program("redis-server"))
     with Cluster(shards=1, replicas=0, server=server) as other:
@@ -585,6 +614,8 @@ def test_a_softly_reset_redis_node_joins_under_a_new_id(ctl: Any, create: Create
         assert new.call("ROLE")[0] == b"slave"
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_keys_stay_on_disk_when_the_autopilot_removes_a_shard(
     ctl: Any, create: Create, tmp_path: Path
 ) -> None:
@@ -596,6 +627,8 @@ def test_keys_stay_on_disk_when_the_autopilot_removes_a_shard(
     assert all(value in dump.read_bytes() for value in (b"kept", b"also"))
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_removing_a_replica_saves_no_other_shard(ctl: Any, create: Create) -> None:
     create(4, 1)
     first, second = (node.port for node in ctl.cluster.nodes if send(node.port, "INFO")["role"] == "slave")
@@ -616,6 +649,7 @@ def test_a_failed_routine_rewrite_blocks_no_setting(ctl: Any, create: Create) ->
     ctl("set-config", "timeout", "77", "--yes")
 
 
+@pytest.mark.cache_mode
 def test_a_takeover_does_not_guess_which_aof_is_newer(ctl: Any, create: Create) -> None:
     port = create(3, 2, "--node-option=appendonly=yes")
     wait_until(lambda: send(port + 1, "DBSIZE"), "the replica has the key")
@@ -635,7 +669,10 @@ def test_a_takeover_does_not_guess_which_aof_is_newer(ctl: Any, create: Create) 
     assert send(port + 2, "INFO")["role"] == "master"
 
 
-@pytest.mark.parametrize("verb", ["create", "form", "grow"])
+@pytest.mark.parametrize(
+    "verb",
+    ["create", pytest.param("form", marks=pytest.mark.slow), pytest.param("grow", marks=pytest.mark.slow)],
+)
 def test_a_softly_reset_node_enters_no_cluster_under_its_former_id(
     ctl: Any, verb: str, tmp_path: Path
 ) -> None:
@@ -654,6 +691,8 @@ def test_a_softly_reset_node_enters_no_cluster_under_its_former_id(
         assert second.call("ROLE")[0] == b"slave"
 
 
+@pytest.mark.guarantee
+@pytest.mark.cache_mode
 def test_a_reshard_keeps_saved_keys_on_disk(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     send(port + 1, "SAVE")
@@ -661,7 +700,17 @@ def test_a_reshard_keeps_saved_keys_on_disk(ctl: Any, create: Create) -> None:
     assert b"kept" in (ctl.directory / str(port) / "dump.rdb").read_bytes()
 
 
-@pytest.mark.parametrize("kind", ["open", "foreign", "unsaved", "failing"])
+@pytest.mark.guarantee
+@pytest.mark.cache_mode
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "open",
+        "foreign",
+        pytest.param("unsaved", marks=pytest.mark.slow),
+        pytest.param("failing", marks=pytest.mark.slow),
+    ],
+)
 def test_a_repair_keeps_saved_keys_on_disk(ctl: Any, create: Create, kind: str) -> None:
     port = create(2, 0)
     receiver = port + (kind == "foreign")
@@ -683,6 +732,8 @@ def test_a_repair_keeps_saved_keys_on_disk(ctl: Any, create: Create, kind: str) 
     assert send(receiver, "GET {a}b") == "stray"
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_a_reshard_names_a_receiver_whose_save_points_are_hidden(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     send(port + 1, "SAVE")
@@ -690,6 +741,7 @@ def test_a_reshard_names_a_receiver_whose_save_points_are_hidden(ctl: Any, creat
     assert "was not saved" in ctl("reshard", f"--from={port + 1}", f"--to={port}", "--slots=1", "--yes")
 
 
+@pytest.mark.cache_mode
 def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any, create: Create) -> None:
     port = create(3, 0)
     send(port + 2, "SAVE")
@@ -710,9 +762,11 @@ def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any,
     ("server", "late"),
     [
         ("shoal", "ctl.slots.execute.atomic_move.exports"),
-        ("valkey-9/valkey-server", "ctl.slots.execute.atomic_move.exports"),
-        ("redis-server", "ctl.slots.execute.slot_move.ask"),
-        ("redis-server", "ctl.changes.execute.steps.do"),
+        pytest.param(
+            "valkey-9/valkey-server", "ctl.slots.execute.atomic_move.exports", marks=pytest.mark.slow
+        ),
+        pytest.param("redis-server", "ctl.slots.execute.slot_move.ask", marks=pytest.mark.slow),
+        pytest.param("redis-server", "ctl.changes.execute.steps.do", marks=pytest.mark.slow),
     ],
 )
 def test_a_primary_is_removed_while_it_loads_its_receivers_data(
@@ -739,6 +793,8 @@ def test_a_primary_is_removed_while_it_loads_its_receivers_data(
     assert (send(port + 1, "ROLE")[0], send(port + 1, "DBSIZE")) == ("master", 0)
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_the_autopilot_empties_no_primary_while_a_receiver_cannot_save(
     ctl: Any, create: Create, tmp_path: Path
 ) -> None:
@@ -753,6 +809,7 @@ def test_the_autopilot_empties_no_primary_while_a_receiver_cannot_save(
     (ctl.directory / str(port) / "dump.rdb").rmdir()
 
 
+@pytest.mark.cache_mode
 def test_a_resumed_local_upgrade_makes_the_check_that_it_has_missed(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -83,7 +83,7 @@ def test_destroy_spares_a_cluster_created_during_its_question(
     ctl("status")
 
 
-@pytest.mark.parametrize("verb", ["import", "restore"])
+@pytest.mark.parametrize("verb", [pytest.param("import", marks=pytest.mark.slow), "restore"])
 def test_nothing_is_written_to_a_local_cluster_created_during_the_question(
     verb: str, ctl: Any, create: Any, node: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -99,7 +99,7 @@ def test_nothing_is_written_to_a_local_cluster_created_during_the_question(
     assert send(port, "DBSIZE") == 0
 
 
-@pytest.mark.parametrize("option", ["--scan", "--reopen"])
+@pytest.mark.parametrize("option", ["--scan", pytest.param("--reopen", marks=pytest.mark.slow)])
 def test_an_import_keeps_to_the_server_of_its_plan(
     option: str, ctl: Any, node: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -150,7 +150,7 @@ def test_destroy_spares_sentinels_created_during_its_question(
     watched("status")
 
 
-@pytest.mark.parametrize("is_local", [False, True])
+@pytest.mark.parametrize("is_local", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_no_replica_is_added_once_other_sentinels_answer(
     is_local: bool, watched: Any, sentinel: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -212,7 +212,7 @@ def test_a_node_that_joins_another_cluster_takes_no_verb_along(
     assert len(list(folder.glob("*/manifest.json"))) == 2
 
 
-@pytest.mark.parametrize("keeps_id", [False, True])
+@pytest.mark.parametrize("keeps_id", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_the_key_browser_follows_no_node_into_another_cluster(
     keeps_id: bool, ctl: Any, create: Any, node: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -233,6 +233,7 @@ def test_the_key_browser_follows_no_node_into_another_cluster(
         trio.run(KeyRoutes(where.fleet, lambda: snapshot).answer, "read", {"key": "a"})
 
 
+@pytest.mark.slow
 def test_a_series_of_backups_outlasts_its_primary(ctl: Any, create: Any, tmp_path: Path) -> None:
     port, folder = create(3, 2), tmp_path / "backups"
     seed, spare = f"--addr=127.0.0.1:{port + 1}", f"127.0.0.1:{port + 2}"

@@ -15,7 +15,7 @@ from ctl.core.execute import bus_probe
 from ctl.errors import CtlError
 from programs import program
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
 @pytest.fixture
@@ -86,6 +86,7 @@ def _with_mistakes(ctl: Any, files: Any, elsewhere: tuple[str, str], certificate
     assert "cluster warning" in ctl("status", *elsewhere, **environment)
 
 
+@pytest.mark.quick
 def test_conflicting_tls_options_are_rejected(ctl: Any, certificates: Path) -> None:
     node = ("--addr", "127.0.0.1:1", "--tls")
     own = str(certificates / "node.crt")
@@ -96,6 +97,7 @@ def test_conflicting_tls_options_are_rejected(ctl: Any, certificates: Path) -> N
     assert "cannot use the CA certificates in" in ctl("status", *node, "--cacert", other_key, status=2)
 
 
+@pytest.mark.costly
 def test_nodes_without_a_certificate_do_not_start(ctl: Any, free_run: Callable[[int], int]) -> None:
     size = ("--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))
     assert "No tls-cert-file configured!" in ctl("create", *size, "--tls", status=1)
@@ -113,6 +115,7 @@ def test_a_refused_rotation_leaves_the_trusted_authorities_alone(
     assert foreign not in (ctl.directory / "authorities.crt").read_text()
 
 
+@pytest.mark.costly
 def test_a_declined_rotation_rewrites_no_bundle_of_a_plan_or_the_operator(
     ctl: Any, files: Any, free_run: Callable[[int], int], certificates: Path, tmp_path: Path
 ) -> None:
@@ -156,6 +159,7 @@ def _renew(link: Path, version: Path) -> None:
     (version / "link").replace(link)
 
 
+@pytest.mark.slow
 def test_the_archiver_follows_a_link_to_renewed_certificates(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:
@@ -190,6 +194,7 @@ def test_ctl_follows_a_certificate_that_shared_its_file_with_its_key(
     ctl("call", "PING")
 
 
+@pytest.mark.costly
 def test_other_tls_settings_leave_the_files_of_ctl_alone(
     ctl: Any, free_run: Callable[[int], int], certificates: Path, tls_arguments: list[str]
 ) -> None:
@@ -256,7 +261,8 @@ def test_remote_nodes_keep_no_certificate_that_their_peers_would_refuse(
     assert (new if status else old).name not in ctl("call", "CONFIG", "GET", "tls-cert-file")
 
 
-@pytest.mark.parametrize("is_local", [True, False])
+@pytest.mark.costly
+@pytest.mark.parametrize("is_local", [pytest.param(True, marks=pytest.mark.slow), False])
 def test_a_separate_client_certificate_stays(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, is_local: bool
 ) -> None:
@@ -289,8 +295,8 @@ def test_a_separate_client_certificate_stays(
     [
         (True, False, "shoal"),
         (False, True, "shoal"),
-        (True, False, "redis-server"),
-        (False, False, "redis-server"),
+        pytest.param(True, False, "redis-server", marks=pytest.mark.slow),
+        pytest.param(False, False, "redis-server", marks=pytest.mark.slow),
     ],
 )
 def test_remote_nodes_keep_no_certificate_that_only_ctl_trusts(

@@ -143,6 +143,7 @@ def test_a_folder_that_is_missing_is_named_before_anything_changes(copy: Any) ->
     assert files.read_bytes() == before
 
 
+@pytest.mark.slow
 def test_directories_of_unmanaged_nodes_are_adopted(
     original: Any, copy: Any, free_run: Callable[[int], int], fork_node: Callable[..., Fork]
 ) -> None:
@@ -199,7 +200,7 @@ def test_a_copy_shares_no_files_through_added_directives(
     assert "user bob " in users.read_text()
 
 
-@pytest.mark.parametrize("path_is", ["relative", "absolute"])
+@pytest.mark.parametrize("path_is", [pytest.param("relative", marks=pytest.mark.slow), "absolute"])
 def test_a_copy_overrides_an_included_proxy_port_and_nodes_file(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, path_is: str
 ) -> None:

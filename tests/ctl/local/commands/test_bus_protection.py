@@ -38,6 +38,7 @@ def test_it_starts_and_its_files_fit_a_server_without_the_directive(
     assert send(port, "GET a") == "kept"
 
 
+@pytest.mark.slow
 def test_shoal_keeps_only_a_waiver_that_the_operator_wrote(tmp_path: Path, strict: str) -> None:
     plain, conf = "# Written by ctl cluster create.\ncluster-enabled yes\n", tmp_path / "node.conf"
     for shoal in (OWN_SERVER, (sys.executable, "-m", "node")):

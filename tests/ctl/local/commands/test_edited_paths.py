@@ -32,8 +32,16 @@ def test_an_added_node_follows_edits_of_an_included_file(ctl: Any, create: Creat
         assert send(each, "ACL USERS") == ["default"]
 
 
+@pytest.mark.guarantee
+@pytest.mark.cache_mode
 @pytest.mark.parametrize(
-    "change", ["an AOF at run time", "no AOF at run time", "an edited dir", "an edited dbfilename"]
+    "change",
+    [
+        "an AOF at run time",
+        pytest.param("no AOF at run time", marks=pytest.mark.slow),
+        "an edited dir",
+        pytest.param("an edited dbfilename", marks=pytest.mark.slow),
+    ],
 )
 def test_a_removal_keeps_files_that_the_node_would_not_load(
     ctl: Any, create: Create, tmp_path: Path, change: str
@@ -60,6 +68,7 @@ def test_a_removal_keeps_files_that_the_node_would_not_load(
     assert any(b"later" in file.read_bytes() for file in ctl.directory.rglob("*.rdb"))
 
 
+@pytest.mark.slow
 def test_an_upgrade_leaves_a_shared_folder_of_aofs(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 1, "--server", program("redis-8/redis-server"), "--node-option=appendonly=yes")
     ctl("stop")
@@ -87,7 +96,14 @@ def test_a_default_value_overrides_an_included_one(
     ]
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server", "valkey-9/valkey-server"])
+@pytest.mark.parametrize(
+    "server",
+    [
+        "shoal",
+        pytest.param("redis-server", marks=pytest.mark.slow),
+        pytest.param("valkey-9/valkey-server", marks=pytest.mark.slow),
+    ],
+)
 def test_a_restart_changes_no_included_setting(ctl: Any, create: Create, tmp_path: Path, server: str) -> None:
     def after_restart(*names: str) -> list[str]:
         ctl("stop")
@@ -129,7 +145,7 @@ def test_no_setting_gives_two_nodes_one_snapshot(ctl: Any, create: Create, tmp_p
     ctl("set-config", "dbfilename", "other.rdb", "--yes")
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_a_setting_wins_over_a_later_include(ctl: Any, create: Create, tmp_path: Path, server: str) -> None:
     port = create(
         1, 0, "--server", server if server == "shoal" else program(server), "--node-option=timeout=100"

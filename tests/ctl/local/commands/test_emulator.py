@@ -44,6 +44,7 @@ def test_ctl_creates_a_cluster(ctl: Any, free_run: Callable[[int], int], tmp_pat
     assert "OK" in ctl("call", "--node", "primaries", "SET", "key", "value")
 
 
+@pytest.mark.slow
 def test_shoal_testing_starts_a_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LD_PRELOAD", preloaded(SHORT_STAT, tmp_path))
     with Node() as node:

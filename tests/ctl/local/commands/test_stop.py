@@ -14,7 +14,7 @@ from ctl.local.execute import processes
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = [pytest.mark.guarantee, pytest.mark.cache_mode]
 
 ONLY_AOF = "--node-option=appendonly=yes", "--node-option=save="
 
@@ -39,6 +39,7 @@ def failing_aof(port: int, primary: int) -> Iterator[None]:
         resource.prlimit(pid, resource.RLIMIT_FSIZE, limits)
 
 
+@pytest.mark.costly
 def test_a_primary_that_cannot_append_must_hand_over_first(ctl: Any, create: Create) -> None:
     port = create(2, 1, *ONLY_AOF)
     with failing_aof(port, port):
@@ -50,6 +51,7 @@ def test_a_primary_that_cannot_append_must_hand_over_first(ctl: Any, create: Cre
     assert send(port + 1, "DBSIZE") == 2
 
 
+@pytest.mark.costly
 def test_check_names_a_disk_error_and_other_verbs_still_work(ctl: Any, create: Create) -> None:
     port = create(2, 1, *ONLY_AOF)
     with failing_aof(port, port):

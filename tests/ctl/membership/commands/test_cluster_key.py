@@ -16,7 +16,7 @@ from programs import program
 from small_clusters import Create
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 PASSWORD = "secret"
 REDIS = "redis-8/redis-server"
@@ -54,6 +54,7 @@ def start(tmp_path: Path, free_run: Callable[[int], int]) -> Iterator[Start]:
         yield one
 
 
+@pytest.mark.costly
 def test_a_node_gets_the_key_and_keeps_users_and_settings_without_a_file(
     ctl: Any, create: Create, start: Start
 ) -> None:
@@ -69,13 +70,14 @@ def test_a_node_gets_the_key_and_keeps_users_and_settings_without_a_file(
     assert shared >= {"app", "timeout", "min-replicas-to-acknowledge"}
 
 
+@pytest.mark.costly
 def test_a_new_node_with_another_password_is_named(ctl: Any, create: Create, start: Start) -> None:
     create(1, 0, "--password", "other")
     said = ctl("add-node", f"127.0.0.1:{start()}", "--replica", "--yes", status=1)
     assert "Start it with the same user and password as the members" in " ".join(said.split())
 
 
-@pytest.mark.parametrize("has_former_key", [False, True])
+@pytest.mark.parametrize("has_former_key", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(
     ctl: Any, create: Create, has_former_key: bool
 ) -> None:
@@ -113,6 +115,7 @@ def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(
     ctl("check", "--fail-on", "error")
 
 
+@pytest.mark.slow
 def test_a_new_cluster_has_the_users_of_all_its_nodes(ctl: Any, start: Start) -> None:
     ports = [start("--user", f"of-{number}", "on") for number in range(3)]
     ctl("create", *(f"127.0.0.1:{port}" for port in ports), "--replicas=0", "--password", PASSWORD, "--yes")
@@ -121,6 +124,7 @@ def test_a_new_cluster_has_the_users_of_all_its_nodes(ctl: Any, start: Start) ->
     assert {entry[3] for entry in send(ports[0], "CLUSTER SHARED")[5]} >= {"of-0", "of-1", "of-2"}
 
 
+@pytest.mark.slow
 def test_deleted_users_make_no_later_change_larger(create: Create) -> None:
     port = create(2, 1, "--password", PASSWORD)
 
@@ -144,6 +148,7 @@ def test_shoal_nodes_need_no_masterauth(ctl: Any, create: Create) -> None:
     assert not bus_findings(ctl)
 
 
+@pytest.mark.costly
 @pytest.mark.needs(REDIS)
 def test_redis_joins_only_after_the_command_that_ctl_names(ctl: Any, create: Create, start: Start) -> None:
     port = create(1, 0, "--password", PASSWORD)
@@ -165,6 +170,7 @@ def test_redis_joins_only_after_the_command_that_ctl_names(ctl: Any, create: Cre
     assert [each["severity"] for each in bus_findings(ctl)] == ["info"]
 
 
+@pytest.mark.slow
 @pytest.mark.needs(REDIS)
 def test_a_node_for_a_cluster_of_redis_needs_the_directive(ctl: Any, create: Create, start: Start) -> None:
     create(1, 0, "--password", PASSWORD, "--server", program(REDIS))
@@ -176,6 +182,7 @@ def test_a_node_for_a_cluster_of_redis_needs_the_directive(ctl: Any, create: Cre
     assert send(new, "DBSIZE") == 1
 
 
+@pytest.mark.costly
 @pytest.mark.needs(REDIS)
 def test_a_cluster_moves_to_redis_by_choice_and_returns_protected(ctl: Any, create: Create) -> None:
     port = create(2, 1, "--password", PASSWORD)

@@ -61,6 +61,7 @@ def test_create_and_destroy(ctl: Any, redis_server_path: str, free_run: Callable
     assert [path.name for path in ctl.directory.iterdir()] == ["mine"]
 
 
+@pytest.mark.slow
 def test_a_durable_cluster(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Replicas confirm writes from the start; each directive may be overruled, and doctor knows it."""
     options = ["--node-option", "appendfsync=everysec"]
@@ -82,6 +83,7 @@ def test_nodes_on_another_loopback_address(ctl: Any, free_run: Callable[[int], i
     assert document["state"] == "ok"
 
 
+@pytest.mark.slow
 def test_a_host_may_be_a_name(ctl: Any, free_run: Callable[[int], int]) -> None:
     """CLUSTER MEET takes none. A directory that was named is named in the command that removes it."""
     arguments = ("--nodes", "2", "--replicas", "0", "--host", "localhost", "--base-port", str(free_run(2)))
@@ -231,6 +233,7 @@ def test_a_large_cluster_is_complete_when_create_returns(ctl: Any, free_run: Cal
             assert client.info("server")["process_id"] == node.process.pid
 
 
+@pytest.mark.slow
 def test_slots_move_when_only_their_shards_are_asked(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -287,6 +290,7 @@ def _wait_started(directory: Path) -> list[Any]:
     return wait_until(processes, "the nodes are started")
 
 
+@pytest.mark.slow
 def test_a_cluster_that_was_given_other_ports(ctl: Any, free_run: Callable[[int], int]) -> None:
     """As a copy is: no node finds another at the address that its nodes.conf has."""
     base = free_run(6)
@@ -303,6 +307,7 @@ def test_a_cluster_that_was_given_other_ports(ctl: Any, free_run: Callable[[int]
     assert "moved" not in {finding["code"] for finding in ctl.json("check", status=1)["findings"]}
 
 
+@pytest.mark.slow
 def test_if_missing_names_the_remedy_for_a_lost_volume(ctl: Any) -> None:
     with Cluster() as cluster:
         lost, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")

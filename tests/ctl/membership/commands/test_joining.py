@@ -82,7 +82,7 @@ def test_a_new_node_among_the_seeds_is_added(ctl: Any, tmp_path: Path) -> None:
         assert len(first.call("CLUSTER", "REPLICAS", first.node_id)) == 2
 
 
-@pytest.mark.parametrize("has_old_keys", [False, True])
+@pytest.mark.parametrize("has_old_keys", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_failover_leaves_a_new_node_among_the_seeds_alone(ctl: Any, has_old_keys: bool) -> None:
     with Cluster(shards=1, replicas=2) as cluster:
         members, new = cluster.nodes[:], cluster.start_node()
@@ -118,6 +118,7 @@ def test_a_lone_node_with_old_keys_is_no_shard_to_back_up_or_restore(ctl: Any, t
         assert "not joined" in ctl("archive", str(tmp_path / "archive"), *where, status=3)
 
 
+@pytest.mark.slow
 def test_members_must_hear_a_joining_node_on_the_bus(
     ctl: Any, free_run: Callable[[int], int], unheard: Any
 ) -> None:
@@ -132,7 +133,10 @@ def test_members_must_hear_a_joining_node_on_the_bus(
 
 @pytest.mark.parametrize(
     ("server", "directive"),
-    [("shoal", "cluster-announce-bus-port"), ("valkey-9/valkey-server", "cluster-announce-ip")],
+    [
+        ("shoal", "cluster-announce-bus-port"),
+        pytest.param("valkey-9/valkey-server", "cluster-announce-ip", marks=pytest.mark.slow),
+    ],
 )
 def test_a_wrongly_announced_bus_is_named_and_the_command_can_be_repeated(
     ctl: Any, free_port: Callable[[], int], server: str, directive: str

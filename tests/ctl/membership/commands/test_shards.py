@@ -28,6 +28,7 @@ def test_a_repeated_command_finishes_the_shard_that_it_began(ctl: Any, create: C
     ctl("check")
 
 
+@pytest.mark.slow
 def test_one_shard_grows_only_if_no_application_needs_it(
     ctl: Any, create: Callable[..., int], free_port: Callable[[], int]
 ) -> None:
@@ -44,6 +45,7 @@ def test_one_shard_grows_only_if_no_application_needs_it(
         assert client.get("b") == b"value"
 
 
+@pytest.mark.slow
 def test_the_plan_shows_where_slots_of_uneven_shards_go(ctl: Any, create: Callable[..., int]) -> None:
     first = create(3, 0)
     ctl("reshard", "--from", str(first + 1), "--to", str(first), "--slots", "3000", "--yes")

@@ -119,6 +119,7 @@ def test_nothing_to_repair(broken: Broken) -> None:
     assert "nothing to repair" in broken.made("fix")
 
 
+@pytest.mark.guarantee
 def test_a_half_done_move_is_finished(broken: Broken) -> None:
     for key in broken.keys[:2]:
         broken.owner.set(key, "old")
@@ -132,6 +133,7 @@ def test_a_half_done_move_is_finished(broken: Broken) -> None:
     assert broken.codes() == set()
 
 
+@pytest.mark.guarantee
 def test_a_move_that_never_began_is_reverted(broken: Broken) -> None:
     broken.owner.set(broken.keys[0], "old")
     broken.setslot(broken.other, "IMPORTING", broken.owner_id)
@@ -146,6 +148,7 @@ def test_a_move_that_never_began_is_reverted(broken: Broken) -> None:
     assert (broken.count(broken.owner), values(broken)["a"]) == (1, "old")
 
 
+@pytest.mark.guarantee
 def test_a_target_with_keys_gets_the_slot_whatever_the_source_says(broken: Broken) -> None:
     broken.owner.set(broken.keys[0], "old")
     broken.setslot(broken.other, "IMPORTING", broken.owner_id)
@@ -156,6 +159,7 @@ def test_a_target_with_keys_gets_the_slot_whatever_the_source_says(broken: Broke
     assert broken.count(broken.owner) == 0
 
 
+@pytest.mark.guarantee
 def test_a_move_stopped_between_its_last_two_commands_is_finished(broken: Broken) -> None:
     broken.setslot(broken.other, "IMPORTING", broken.owner_id)
     broken.setslot(broken.owner, "MIGRATING", broken.other_id)
@@ -167,6 +171,7 @@ def test_a_move_stopped_between_its_last_two_commands_is_finished(broken: Broken
     assert values(broken)["a"] == "moved"
 
 
+@pytest.mark.guarantee
 def test_a_key_with_two_values_waits_for_a_decision(broken: Broken) -> None:
     one, two, three = broken.keys
     for key, value in ((one, "source"), (two, "same")):
@@ -188,6 +193,7 @@ def test_a_key_with_two_values_waits_for_a_decision(broken: Broken) -> None:
     assert broken.codes() == set()
 
 
+@pytest.mark.guarantee
 def test_the_copy_on_the_owner_may_be_kept_as_well(broken: Broken) -> None:
     broken.owner.set(broken.keys[0], "source")
     broken.setslot(broken.other, "IMPORTING", broken.owner_id)
@@ -206,6 +212,7 @@ def stray(broken: Broken, *commands: tuple[str, ...]) -> None:
     broken.setslot(broken.other, "STABLE")
 
 
+@pytest.mark.guarantee
 def test_stray_keys_go_to_their_owner_unless_values_conflict(broken: Broken) -> None:
     one, two, three = broken.keys
     broken.owner.sadd(two, "x", "y", "z")
@@ -234,6 +241,7 @@ def test_strays_are_found_among_many_keys_too(broken: Broken, monkeypatch: pytes
     assert values(broken) == {"a": "here", "b": "lost", "c": None}
 
 
+@pytest.mark.guarantee
 def test_an_unowned_slot_is_assigned_on_request_to_the_node_with_its_keys(broken: Broken) -> None:
     broken.owner.set(broken.keys[0], "kept")
     broken.owner.execute_command("CLUSTER", "DELSLOTS", broken.slot)

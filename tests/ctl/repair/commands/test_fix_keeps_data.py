@@ -10,8 +10,8 @@ from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 
 
-@pytest.mark.costly
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_a_third_node_is_not_the_source_of_a_move(ctl: Any, create: Create, server: str) -> None:
     third = create(3, 0, "--server", server if server == "shoal" else program(server))
     target, source = third + 1, third + 2

@@ -9,7 +9,7 @@ from redis import Redis, ResponseError
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 LRU = "--node-option=maxmemory-policy=allkeys-lru"
 FIX = ("fix", "--keep=newer", "--patience=0", "--yes")
@@ -35,7 +35,11 @@ def two_values(port: int, idle_s: int, owners_idle_s: int) -> None:
 
 @pytest.mark.parametrize(
     ("server", "is_open", "last"),
-    [("shoal", True, "owner"), ("redis-server", True, "other"), ("redis-server", False, "other")],
+    [
+        ("shoal", True, "owner"),
+        pytest.param("redis-server", True, "other", marks=pytest.mark.slow),
+        ("redis-server", False, "other"),
+    ],
 )
 def test_the_copy_used_last_survives_a_saved_plan(
     ctl: Any, create: Create, tmp_path: Path, server: str, is_open: bool, last: str
@@ -78,7 +82,9 @@ def test_idle_times_count_under_the_default_policy_only_if_they_are_tracked(ctl:
     assert send(port, "GET a") == "older"
 
 
-@pytest.mark.parametrize("why", ["does not record", "its start", "its policy"])
+@pytest.mark.parametrize(
+    "why", ["does not record", "its start", pytest.param("its policy", marks=pytest.mark.slow)]
+)
 def test_both_copies_stay_if_an_idle_time_may_have_been_reset(ctl: Any, create: Create, why: str) -> None:
     port = create(2, 0, LRU)
     two_values(port, 2 * DAY_S, DAY_S)

@@ -42,6 +42,7 @@ async def assert_locked(ctl: Any) -> None:
             await stack.enter_async_context(taking(ctl))
 
 
+@pytest.mark.guarantee
 def test_a_durable_shard_gets_a_new_replica(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
     ctl("create", *WITH_A_REPLICA, "--nodes", "2", "--replicas", "1", "--base-port", str(port))
@@ -71,6 +72,7 @@ def test_set_config_works_after_a_failed_save(single: Any, client: redis.Redis) 
     shutil.rmtree(obstacle)
 
 
+@pytest.mark.guarantee
 async def test_only_one_of_several_gets_the_lock(single: Any, client: redis.Redis) -> None:
     client.config_set("min-replicas-to-write", 1)
     outcomes: list[Lock | None] = []

@@ -43,7 +43,14 @@ def codes(document: Any, field: str) -> set[str]:
     return {each["code"] for each in document[field]}
 
 
-@pytest.mark.parametrize("kind", ["shoal", "durable", "valkey"])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "shoal",
+        pytest.param("durable", marks=pytest.mark.slow),
+        pytest.param("valkey", marks=pytest.mark.slow),
+    ],
+)
 def test_fix_repairs_a_cluster_whose_nodes_have_all_moved(
     ctl: Any, create: Callable[..., int], kind: str
 ) -> None:
@@ -77,6 +84,7 @@ def test_a_node_that_the_others_have_found_learns_its_own_address(
     assert_served(addresses)
 
 
+@pytest.mark.slow
 def test_fix_tells_valkey_its_own_address(ctl: Any, create: Callable[..., int]) -> None:
     first = create(3, 0, "--server", program("valkey-9/valkey-server"))
     addresses = restart_at(ctl, {first: "127.0.1.1", first + 1: "127.0.0.1", first + 2: "127.0.0.1"})
@@ -87,6 +95,7 @@ def test_fix_tells_valkey_its_own_address(ctl: Any, create: Callable[..., int]) 
     assert_served(addresses)
 
 
+@pytest.mark.slow
 def test_the_autopilot_rejoins_nodes_that_have_all_moved(
     ctl: Any, create: Callable[..., int], tmp_path: Path
 ) -> None:
@@ -97,6 +106,7 @@ def test_the_autopilot_rejoins_nodes_that_have_all_moved(
     assert_served(addresses)
 
 
+@pytest.mark.slow
 def test_fix_fails_while_the_cluster_is_down(ctl: Any, create: Callable[..., int]) -> None:
     """The nodes announce addresses that they do not have, which no MEET repairs."""
     first = create(3, 0)

@@ -28,7 +28,14 @@ def role(port: int) -> bytes:
         return bytes(client.role()[0])
 
 
-@pytest.mark.parametrize(("server", "replicas"), [("shoal", 1), ("shoal", 2), ("redis-8/redis-server", 1)])
+@pytest.mark.parametrize(
+    ("server", "replicas"),
+    [
+        ("shoal", 1),
+        pytest.param("shoal", 2, marks=pytest.mark.slow),
+        pytest.param("redis-8/redis-server", 1, marks=pytest.mark.slow),
+    ],
+)
 def test_a_takeover_by_a_replica_that_is_primary_already_succeeds(
     ctl: Any, free_run: Callable[[int], int], server: str, replicas: int
 ) -> None:

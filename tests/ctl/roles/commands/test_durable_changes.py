@@ -15,7 +15,7 @@ from redis.retry import Retry
 from modes import WITH_A_REPLICA
 from waiting import PACE_S, TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 KEY = "{shoal-ctl}:counter"  # in the shard of ctl's lock
 LIBRARY = "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
@@ -124,6 +124,7 @@ def test_upgrade_pauses_writes_and_reports_for_how_long(durable: Any) -> None:
     assert call(int(replica), "INFO")["grace_period_active"] == 0
 
 
+@pytest.mark.slow
 def test_a_rolling_restart_drill_pauses_writes(durable: Any) -> None:
     drill = replace(durable, group="drill")
     with undisturbed_clients(durable):
@@ -131,11 +132,13 @@ def test_a_rolling_restart_drill_pauses_writes(durable: Any) -> None:
     assert "no spare replica: writes wait" in said
 
 
+@pytest.mark.costly
 def test_removing_the_last_replica_is_announced(durable: Any) -> None:
     primary, replica = shard(durable)
     assert f"{primary} will refuse all writes" in durable("remove-node", str(replica), "--dry-run")
 
 
+@pytest.mark.slow
 def test_a_new_primary_gets_functions_at_once_and_slots_only_with_a_replica(durable: Any) -> None:
     call(durable.cluster.nodes[0].port - 1, "FUNCTION", "LOAD", LIBRARY)
     slot = str(call(shard(durable)[0], "CLUSTER", "KEYSLOT", KEY))
@@ -150,6 +153,7 @@ def test_a_new_primary_gets_functions_at_once_and_slots_only_with_a_replica(dura
         durable("remove-node", str(new), "--yes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damaged", ["source", "target"])
 def test_a_reshard_that_lacks_a_replica_stops_and_resumes_with_a_new_one(
     ctl: Any, free_run: Callable[[int], int], damaged: str

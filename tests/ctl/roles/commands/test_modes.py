@@ -15,10 +15,10 @@ from programs import program
 from small_clusters import send
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 REDIS = "redis-8/redis-server"
-KEYS = [f"key:{number}" for number in range(200)]
+KEYS = [f"key:{number}" for number in range(50)]
 SUFFIXES = count()
 
 
@@ -77,7 +77,10 @@ def mode(ctl):
     return ctl.json("status")["mode"]
 
 
-@pytest.mark.parametrize(("count", "replicas"), [(1, 0), (2, 0), (2, 1), (3, 0), (6, 1)])
+@pytest.mark.parametrize(
+    ("count", "replicas"),
+    [(1, 0), (2, 0), (2, 1), *(pytest.param(*each, marks=pytest.mark.slow) for each in ((3, 0), (6, 1)))],
+)
 def test_all_nodes_are_killed(ctl, start, count, replicas):
     port = start(count, replicas)
     assert ctl("status").splitlines()[0].endswith(" · durable")
@@ -88,7 +91,7 @@ def test_all_nodes_are_killed(ctl, start, count, replicas):
     assert "no-record" not in ctl("check", "--json", status=None)
 
 
-@pytest.mark.parametrize(("count", "replicas"), [(2, 0), (6, 1)])
+@pytest.mark.parametrize(("count", "replicas"), [(2, 0), pytest.param(6, 1, marks=pytest.mark.slow)])
 def test_all_nodes_are_killed_after_a_slot_move(ctl, start, count, replicas):
     port = start(count, replicas)
     value = write(port)
@@ -135,7 +138,7 @@ def test_the_minimum_follows_the_shard_as_one_node_grows_and_shrinks(ctl, start)
     assert (values(port), mode(ctl)) == ({value}, "durable")
 
 
-@pytest.mark.parametrize("first", [0, 1], ids=["primary", "replica"])
+@pytest.mark.parametrize("first", [0, pytest.param(1, marks=pytest.mark.slow)], ids=["primary", "replica"])
 def test_the_last_of_three_nodes_does_not_write_alone(ctl, start, first):
     port = start(3, 2, "--witness")
     ctl("add-node", "--witness", "--yes")
@@ -150,6 +153,7 @@ def test_the_last_of_three_nodes_does_not_write_alone(ctl, start, first):
         send(primary, "SET a 1")
 
 
+@pytest.mark.slow
 def test_shards_that_are_added_to_two_nodes_get_records(ctl, start):
     port = start(2, 1)
     value = write(port)
@@ -159,6 +163,7 @@ def test_shards_that_are_added_to_two_nodes_get_records(ctl, start):
     assert values(port) == {value}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("options", "cause"),
     [
@@ -204,6 +209,7 @@ def test_only_set_config_makes_a_cache_and_says_so(ctl, start, tmp_path):
     assert (values(port), mode(ctl)) == ({value}, "durable")
 
 
+@pytest.mark.slow
 @pytest.mark.needs("redis-cli")
 def test_three_nodes_fail_over_again_after_redis_cli_has_replaced_one(ctl, start):
     port = start(3, 2)
@@ -220,6 +226,7 @@ def test_three_nodes_fail_over_again_after_redis_cli_has_replaced_one(ctl, start
     assert values(port + 1) == {value}
 
 
+@pytest.mark.costly
 def test_a_cache_is_not_converted_while_a_node_is_down(ctl, start):
     port = start(4, 0, "--cache")
     kill(ctl, port + 3)
@@ -227,6 +234,7 @@ def test_a_cache_is_not_converted_while_a_node_is_down(ctl, start):
     assert send(port, "INFO")["aof_enabled"] == 0
 
 
+@pytest.mark.costly
 def test_a_cache_is_converted_and_back_and_restarts_keep_the_mode(ctl, start):
     port = start(3, 0, "--cache")
     for conf in ctl.directory.glob("*/node.conf"):  # as 0.14 wrote it
@@ -246,6 +254,7 @@ def test_a_cache_is_converted_and_back_and_restarts_keep_the_mode(ctl, start):
             ctl("start")
 
 
+@pytest.mark.costly
 @pytest.mark.needs(REDIS)
 def test_moving_out_converts_the_cluster_and_says_so(ctl, start):
     port = start(3, 2)

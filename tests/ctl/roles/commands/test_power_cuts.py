@@ -14,7 +14,7 @@ from preloaded import DISK, cut_power, preloaded
 from verbs import begun
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 TAGS = "abc"  # one for each shard
 
@@ -33,7 +33,7 @@ def ask(ports, *request):
     return None
 
 
-@pytest.mark.parametrize("cut_count", [1, 6])
+@pytest.mark.parametrize("cut_count", [pytest.param(1, marks=pytest.mark.slow), 6])
 def test_a_power_cut_loses_no_acknowledged_write(ctl, free_run, tmp_path, cut_count):
     port, library = free_run(6), preloaded(DISK, tmp_path)
     ports, stop = range(port, port + 6), Event()

@@ -10,7 +10,7 @@ from modes import OR_ALONE, WITH_A_REPLICA
 from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
 def connect(port):
@@ -35,6 +35,7 @@ def test_a_survivor_writes_alone_only_if_asked_to(ctl, free_run):
         assert client.set("key", "value")
 
 
+@pytest.mark.slow
 def test_set_config_the_autopilot_and_add_node_complete_the_mode(ctl, free_run, tmp_path):
     port = free_run(3)
     ctl("create", "--nodes", "3", "--replicas", "2", "--base-port", str(port))
@@ -57,7 +58,9 @@ def test_set_config_the_autopilot_and_add_node_complete_the_mode(ctl, free_run, 
         assert client.execute_command("CLUSTER INFO")["shard_is_in_sync"] == "1"
 
 
-@pytest.mark.parametrize(("keys", "option"), [([], "--takeover"), (["early"], "--force")])
+@pytest.mark.parametrize(
+    ("keys", "option"), [pytest.param([], "--takeover", marks=pytest.mark.slow), (["early"], "--force")]
+)
 def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_run, keys, option):
     port = free_run(3)
     ctl("create", *OR_ALONE, "--nodes", "2", "--witness", "--base-port", str(port))
@@ -78,6 +81,7 @@ def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_
         assert successor.keys("[el]*") == keys
 
 
+@pytest.mark.costly
 def test_a_forced_promotion_says_at_once_that_writes_need_a_replica(ctl, free_run):
     port = free_run(3)
     ctl("create", *WITH_A_REPLICA, "--nodes", "2", "--witness", "--base-port", str(port))

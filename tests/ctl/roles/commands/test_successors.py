@@ -132,6 +132,7 @@ def test_what_cannot_be_compared_is_named(ctl: Any, create: Create) -> None:
     assert "DUMP" in note
 
 
+@pytest.mark.slow
 def test_keys_that_cannot_be_read_are_counted(ctl: Any, create: Create) -> None:
     port = create(2, 1, "--server", program("redis-server"))
     skip_unnoticed(ctl, port, MANY_KEYS)
@@ -153,6 +154,7 @@ def test_sentinels_are_asked_for_no_incomplete_replica(watched: Any, free_run: C
     assert "differs from its primary" in drill(*line, status=1)
 
 
+@pytest.mark.cache_mode
 def test_a_replica_that_would_evict_is_not_promoted(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     send(port, "SETRANGE large 20000000 x")
@@ -167,6 +169,7 @@ def test_a_replica_that_would_evict_is_not_promoted(ctl: Any, create: Create) ->
     assert send(port + 1, "EXISTS large") == 1
 
 
+@pytest.mark.guarantee
 def test_a_drill_kills_no_target_that_nothing_can_replace(ctl: Any, create: Create) -> None:
     port = create(1, 0)
     ctl("add-node", "--yes")
@@ -175,6 +178,8 @@ def test_a_drill_kills_no_target_that_nothing_can_replace(ctl: Any, create: Crea
     assert "half-moved slot" in drill("kill", str(port + 1), "--duration", "0.1", *BRIEFLY, status=1)
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_a_replica_that_has_evicted_by_itself_is_compared(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     send(port, "SETRANGE large 20000000 x")
@@ -193,6 +198,7 @@ def test_redis_does_not_fail_over_while_a_slot_is_half_moved(ctl: Any, create: C
     assert "half-moved slot" in said
 
 
+@pytest.mark.slow
 def test_the_operator_learns_how_to_skip_the_comparison(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -204,6 +210,7 @@ def test_the_operator_learns_how_to_skip_the_comparison(
     assert "SHOAL_TRUST_REPLICAS=1" in refusal
 
 
+@pytest.mark.slow
 def test_a_limit_on_replies_prevents_no_failover(ctl: Any, create: Create) -> None:
     port = create(2, 1, "--server", program("redis-server"))
     send(port, f"SET large {secrets.token_hex(1 << 20)}")
@@ -214,6 +221,7 @@ def test_a_limit_on_replies_prevents_no_failover(ctl: Any, create: Create) -> No
     assert "was not fully compared" in note
 
 
+@pytest.mark.slow
 @pytest.mark.needs("redis-8/redis-server")
 def test_a_pending_id_without_an_entry_prevents_no_failover(ctl: Any, create: Create) -> None:
     """Redis does not propagate this XDELEX."""
@@ -248,6 +256,7 @@ def test_resume_compares_again(ctl: Any, create: Create) -> None:
     assert "differs from its primary" in ctl("resume", "--yes", status=1)
 
 
+@pytest.mark.slow
 def test_the_autopilot_promotes_no_replica_that_differs(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 1, "--server", program("redis-server"))
     skip_unnoticed(ctl, port, MANY_KEYS)

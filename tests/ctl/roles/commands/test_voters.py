@@ -42,6 +42,7 @@ def codes(ctl: Any) -> set[str]:
     return {each["code"] for each in ctl.json("check", status=None)["findings"]}
 
 
+@pytest.mark.guarantee
 def test_one_shard_fails_over_by_itself(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
     assert "3 voters" in ctl("create", "--nodes", "3", "--replicas", "2", "--base-port", str(port))
@@ -60,6 +61,7 @@ def test_one_shard_fails_over_by_itself(ctl: Any, free_run: Callable[[int], int]
     assert voters(ctl) == []
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
@@ -87,6 +89,7 @@ def test_witnesses_come_and_go(ctl: Any) -> None:
         assert set(voters(ctl, *where)) == {primary.port, replica.port, other.port}
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("survivor", [0, 1])
 def test_a_lost_majority_is_overridden(ctl: Any, free_run: Callable[[int], int], survivor: int) -> None:
     port = free_run(3)
@@ -102,6 +105,7 @@ def test_a_lost_majority_is_overridden(ctl: Any, free_run: Callable[[int], int],
     )
 
 
+@pytest.mark.slow
 def test_a_rollback_makes_a_voter_a_primary_again(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -122,6 +126,7 @@ def test_a_rollback_makes_a_voter_a_primary_again(
     assert voters(ctl) == [port, port + 1, port + 2]
 
 
+@pytest.mark.slow
 def test_redis_joins_after_a_return_to_its_rule(ctl: Any, redis_server_path: str) -> None:
     with Cluster(shards=1, witness=True, config={"cluster-node-timeout": 15_000}) as cluster:
         assert set(cluster.voters) == set(cluster.nodes)

@@ -34,8 +34,9 @@ def deploy(watched: Any, free_run: Callable[[int], int]) -> Deploy:
     return create
 
 
+@pytest.mark.guarantee
 def test_the_aof_of_a_replaced_primary_outlasts_its_removal(watched: Any, deploy: Deploy) -> None:
-    port = deploy(1, "--node-option=appendonly=yes", "--node-option=appendfsync=always")
+    port = deploy(1)
     send(port + 1, "CONFIG SET masteruser nobody masterauth x")
     send(port, "CLIENT KILL TYPE replica", "SET a unreplicated")
     kill_primary(watched, [port + 3], "")
@@ -43,8 +44,9 @@ def test_the_aof_of_a_replaced_primary_outlasts_its_removal(watched: Any, deploy
     assert any(b"unreplicated" in file.read_bytes() for file in watched.directory.glob("kept-*/*/*.aof"))
 
 
+@pytest.mark.slow
 def test_a_silent_server_leaves_its_aof_after_a_failover(watched: Any, deploy: Deploy) -> None:
-    port = deploy(1, "--node-option=appendonly=yes")
+    port = deploy(1)
     watched("failover")
     wait_until(lambda: send(port + 1, "INFO")["uptime_in_seconds"] > 2, "its start is not recent")
     send(port + 1, "SET a 1", "WAITAOF 0 1 0")
@@ -76,6 +78,7 @@ def test_a_replaced_primary_is_not_forgotten_with_another_server(watched: Any, d
     assert f"{port} does not answer" in watched("remove", str(replica), "--yes", status=3)
 
 
+@pytest.mark.slow
 def test_a_stopped_replica_does_not_prevent_a_removal(watched: Any, deploy: Deploy) -> None:
     port = deploy(2)
     watched("stop", str(port + 1))
@@ -106,6 +109,7 @@ def test_a_removal_warns_if_writes_need_the_replica(watched: Any, deploy: Deploy
     wait_until(lambda: "writes-refused" in problems(watched))
 
 
+@pytest.mark.guarantee
 def test_both_servers_save_their_roles_after_a_hand_over(watched: Any, deploy: Deploy) -> None:
     deploy(1)
     watched("failover")

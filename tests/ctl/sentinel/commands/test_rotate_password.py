@@ -16,14 +16,16 @@ from verbs import begun
 from waiting import wait_until
 from watching import DOWN_AFTER_MS, kill_primary, primary_client, problems
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 OLD, NEW = "old-secret", "new-secret"
 QUIET = ("--quiet-for", "1", "--yes")
 SERVERS = [
     "shoal",
-    pytest.param("redis-8/redis-server", marks=pytest.mark.needs("redis-8/redis-server")),
-    pytest.param("valkey-9/valkey-server", marks=pytest.mark.needs("valkey-9/valkey-server")),
+    pytest.param("redis-8/redis-server", marks=[pytest.mark.needs("redis-8/redis-server"), pytest.mark.slow]),
+    pytest.param(
+        "valkey-9/valkey-server", marks=[pytest.mark.needs("valkey-9/valkey-server"), pytest.mark.slow]
+    ),
 ]
 
 
@@ -121,6 +123,7 @@ def test_rotation_is_stopped_resumed_and_rolled_back(
     assert not problems(watched)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("server", SERVERS)
 def test_only_the_sentinels_password_is_rotated(
     watched: Any, free_run: Callable[[int], int], server: str
@@ -143,6 +146,7 @@ def test_only_the_sentinels_password_is_rotated(
     assert not problems(watched)
 
 
+@pytest.mark.slow
 @pytest.mark.needs("valkey-9/valkey-server")
 def test_a_password_that_a_sentinel_could_not_reload_is_rejected(
     watched: Any, free_run: Callable[[int], int]
@@ -155,6 +159,7 @@ def test_a_password_that_a_sentinel_could_not_reload_is_rejected(
     assert takes(servers[0], OLD)
 
 
+@pytest.mark.costly
 def test_usage_errors_are_immediate_and_a_plan_can_be_applied_later(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
@@ -197,6 +202,7 @@ def test_the_old_password_is_removed_from_a_server_that_disconnects_ctl(
     assert not takes(servers[0], OLD)
 
 
+@pytest.mark.costly
 def test_the_sentinels_password_can_be_given_alone(watched: Any, free_run: Callable[[int], int]) -> None:
     """Somebody changed it by hand; ctl still knows that of the servers."""
     _, sentinels = create(watched, free_run)

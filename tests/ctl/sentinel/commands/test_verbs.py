@@ -42,22 +42,23 @@ def has_candidate(sentinel: Redis) -> bool:
     )
 
 
-@pytest.fixture(params=["shoal", "redis"])
+@pytest.fixture(params=["shoal", pytest.param("redis", marks=pytest.mark.slow)])
 def server(request: pytest.FixtureRequest) -> list[str]:
     return ["--server", request.getfixturevalue("redis_server_path")] if request.param == "redis" else []
 
 
+@pytest.mark.guarantee
 def test_create_and_destroy(watched: Any, free_run: Callable[[int], int], server: list[str]) -> None:
     """With a password that clients, replicas and sentinels need; a primary that dies is replaced."""
     # redis-server 7.0 rewrites sentinel.conf without quotes, and cannot read such a password again.
     password = "secret" if server else 'two "words"'
-    made = watched.json("create", *ports_of(free_run), *server, "--password", password, "--", "--save", "")
+    made = watched.json("create", *ports_of(free_run), *server, "--password", password, "--", "--hz", "20")
     assert (made["state"], made["quorum"], made["directory"]) == ("ok", 2, str(watched.directory))
     assert [each["role"] for each in made["servers"]] == ["primary", "replica", "replica"]
     assert {each["link"] for each in made["servers"][1:]} == {"up"}
     assert {each["known_sentinels"] for each in made["sentinels"]} == {3}
     with Redis(port=addresses(made, "servers")[0][1], password=password, decode_responses=True) as node:
-        assert node.config_get("save") == {"save": ""}
+        assert node.config_get("hz") == {"hz": "20"}
 
     # A client finds the primary, and after its end the next one.
     sentinels = [port for _, port in addresses(made, "sentinels")]
@@ -220,6 +221,7 @@ def test_doctor_skips_cluster_checks(watched: Any, ctl: Any, free_run: Callable[
     assert "ctl cluster" not in str(found["findings"])
 
 
+@pytest.mark.slow
 def test_a_failover_fails_if_the_new_primary_accepts_no_write(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
@@ -270,6 +272,7 @@ def test_a_removal_needs_every_sentinel(watched: Any, free_run: Callable[[int], 
     assert len(watched.json("remove", replica, "--yes")["servers"]) == 1
 
 
+@pytest.mark.slow
 def test_no_node_joins_that_other_sentinels_know(watched: Any, free_run: Callable[[int], int]) -> None:
     other = type(watched)(watched.directory.with_name("other"), "sentinel")
     shape = ("--replicas=0", "--quorum=1", "--down-after=120000")
@@ -285,7 +288,7 @@ def test_no_node_joins_that_other_sentinels_know(watched: Any, free_run: Callabl
         other("destroy", "--yes")
 
 
-@pytest.mark.parametrize("server", ["shoal", "redis-server"])
+@pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_no_local_node_takes_a_port_that_other_sentinels_know(
     watched: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch, server: str
 ) -> None:

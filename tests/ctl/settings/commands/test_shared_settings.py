@@ -25,6 +25,7 @@ def findings(ctl: Any) -> dict[str, dict[str, Any]]:
     return {each["code"]: each for each in json.loads(ctl("check", "--json", status=None))["findings"]}
 
 
+@pytest.mark.guarantee
 def test_changes_reach_a_node_that_is_down(ctl: Any, create: Create) -> None:
     port = create(2, 1)
     ctl("call", "ACL", "SETUSER", "old", "on", ">secret")
@@ -83,6 +84,7 @@ def test_a_setting_lasts_although_the_configuration_cannot_be_written(ctl: Any, 
     assert send(port, "CONFIG GET timeout") == ["timeout", "500"]
 
 
+@pytest.mark.guarantee
 def test_an_adopted_copy_has_the_users_but_not_the_key(ctl: Any, create: Create) -> None:
     port, copy = create(1, 0, "--password=secret"), ctl.directory.with_name("copy")
     with Redis(port=port, password="secret") as client:
@@ -101,7 +103,7 @@ def crash_and_start(ctl: Any, port: int) -> None:
     ctl("start")
 
 
-@pytest.mark.parametrize("protocol", [(), ("--resp3",)])
+@pytest.mark.parametrize("protocol", [(), pytest.param(("--resp3",), marks=pytest.mark.slow)])
 def test_the_shell_changes_the_cluster(ctl: Any, create: Create, protocol: tuple[str, ...]) -> None:
     def shell(line: str) -> str:
         result = CliRunner().invoke(cli, ["shell", "--addr", str(port), *protocol, *line.split()])
@@ -118,6 +120,7 @@ def test_the_shell_changes_the_cluster(ctl: Any, create: Create, protocol: tuple
     assert not findings(ctl).keys() & {"acl-drift", "config-drift", "local-setting"}
 
 
+@pytest.mark.guarantee
 def test_acl_load_takes_back_temporary_rights(ctl: Any, create: Create, tmp_path: Path) -> None:
     (acl := tmp_path / "users.acl").write_text("user bob on >secret ~* +get\n")
     port = create(2, 1, f"--node-option=aclfile={acl}")
@@ -144,6 +147,7 @@ def test_temporary_values_end_with_a_restart(ctl: Any, create: Create, restart: 
     assert send(port, "CONFIG GET maxclients")[1] != "99"
 
 
+@pytest.mark.cache_mode
 def test_a_stop_saves_the_setting_that_says_where_the_data_is(ctl: Any, create: Create) -> None:
     port = create(1, 0, "--node-option=appendonly=yes")
     send(port, "CONFIG SET appendonly no", "SET a newer")

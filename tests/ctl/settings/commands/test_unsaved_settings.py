@@ -27,7 +27,7 @@ def unwritable(conf: Path) -> Iterator[None]:
         aside.rename(file)
 
 
-@pytest.mark.parametrize("more", [(), ("requirepass", "secret")])
+@pytest.mark.parametrize("more", [pytest.param((), marks=pytest.mark.slow), ("requirepass", "secret")])
 def test_a_node_that_cannot_save_a_setting_stops_no_rollback(
     ctl: Any, create: Create, more: tuple[str, ...]
 ) -> None:
@@ -72,6 +72,7 @@ def test_more_memory_that_cannot_be_saved_is_kept_without_a_rewrite(ctl: Any, cr
     ctl("set-config", "hz", "20", where, "--yes")
 
 
+@pytest.mark.slow
 def test_a_rollback_reports_evictions_at_a_node_that_has_joined_since(ctl: Any, create: Create) -> None:
     port = create(1, 0, "--node-option=maxmemory=10mb", "--node-option=maxmemory-policy=allkeys-lru")
     with unwritable(ctl.directory / str(port) / "node.conf"):
@@ -95,6 +96,7 @@ def test_resume_asks_before_it_evicts(ctl: Any, create: Create) -> None:
     assert send(port, "DBSIZE") == 2
 
 
+@pytest.mark.slow
 def test_a_refusal_in_a_resumed_change_sets_no_value_back(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     where = (f"--addr=127.0.0.1:{port}", "--yes")

@@ -25,14 +25,14 @@ from gossip.slots import key_slot
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 KEYS = [key for number in range(4000) if key_slot((key := f"k{number}").encode()) < 256]
 
 
 def filled(create: Create, *options: str) -> int:
     """Two shards. The first has saved the keys."""
-    port = create(2, 0, "--", "--save", "3600 1", *options)
+    port = create(2, 0, "--", *options)
     send(port, *(f"SET {key} kept" for key in KEYS), "SAVE")
     return port
 
@@ -84,8 +84,14 @@ def assert_recoverable(ctl: Any, port: int, copy: str) -> None:
     assert sorted(send(port, "KEYS k*")) == sorted(KEYS)
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize(
-    ("verb", "slots"), [("resume", "closed"), ("rollback", "closed"), ("resume", "open")]
+    ("verb", "slots"),
+    [
+        ("resume", "closed"),
+        pytest.param("rollback", "closed", marks=pytest.mark.slow),
+        pytest.param("resume", "open", marks=pytest.mark.slow),
+    ],
 )
 def test_a_loss_fails_once(ctl: Any, create: Create, verb: str, slots: str) -> None:
     port = filled(create)
@@ -100,6 +106,8 @@ def test_a_loss_fails_once(ctl: Any, create: Create, verb: str, slots: str) -> N
     assert_recoverable(ctl, port + (verb == "resume"), copy)
 
 
+@pytest.mark.costly
+@pytest.mark.cache_mode
 def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> None:
     port = filled(create)
     with after(AtomicMover, "move", lambda: restart(ctl, port + 1)):
@@ -109,10 +117,17 @@ def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> 
     assert_recoverable(ctl, port + 1, copy)
 
 
-@pytest.mark.parametrize("case", ["saved", "aof"])
+@pytest.mark.parametrize(
+    "case",
+    [
+        "durable",
+        pytest.param("saved", marks=pytest.mark.cache_mode),
+        pytest.param("aof", marks=[pytest.mark.cache_mode, pytest.mark.slow]),
+    ],
+)
 def test_a_restart_without_a_loss_is_resumed(ctl: Any, create: Create, case: str) -> None:
     port = filled(create, *(["--appendonly", "yes"] if case == "aof" else []))
-    with after(AtomicMover, "move", interrupt) if case == "aof" else after(ChangeRunner, "_moves", interrupt):
+    with after(*((ChangeRunner, "_moves") if case == "saved" else (AtomicMover, "move")), interrupt):
         ctl(*reshard(port), status=1)
     restart(ctl, port + 1)
     ctl("resume")
@@ -128,6 +143,7 @@ def test_the_target_of_a_rollback_may_leave_after_all(ctl: Any, create: Create) 
     assert sorted(send(port + 1, "KEYS k*")) == sorted(KEYS)
 
 
+@pytest.mark.costly
 def test_the_records_of_earlier_releases_are_ignored(ctl: Any, create: Create) -> None:
     port = filled(create)
     with after(AtomicMover, "move", interrupt):
@@ -141,7 +157,9 @@ def test_the_records_of_earlier_releases_are_ignored(ctl: Any, create: Create) -
     assert sorted(send(port + 1, "KEYS k*")) == sorted(KEYS)
 
 
-@pytest.mark.parametrize("verb", ["remove-node", "reshard"])
+@pytest.mark.costly
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("verb", ["remove-node", pytest.param("reshard", marks=pytest.mark.slow)])
 def test_a_receiver_that_cannot_append_stops_the_change(ctl: Any, create: Create, verb: str) -> None:
     port = filled(create, "--appendonly", "yes", "--appendfsync", "no")
     wait_until(lambda: not send(port + 1, "INFO")["aof_rewrite_in_progress"])
@@ -160,6 +178,8 @@ def test_a_receiver_that_cannot_append_stops_the_change(ctl: Any, create: Create
     ctl("resume")
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_the_autopilot_foresees_a_receiver_that_cannot_append(
     ctl: Any, create: Create, tmp_path: Path
 ) -> None:
@@ -176,7 +196,7 @@ def test_the_autopilot_foresees_a_receiver_that_cannot_append(
 
 
 def test_a_replica_that_takes_over_has_the_keys(ctl: Any, create: Create) -> None:
-    port = create(4, 1, "--", "--save", "3600 1", "--repl-diskless-sync-delay", "0")
+    port = create(4, 1, "--", "--repl-diskless-sync-delay", "0")
     send(port, *(f"SET {key} kept" for key in KEYS), "SAVE")
     replica = send(port + 1, "INFO")["slave0"]["port"]
 
@@ -193,7 +213,9 @@ def test_a_replica_that_takes_over_has_the_keys(ctl: Any, create: Create) -> Non
     assert sorted(send(replica, "KEYS k*")) == sorted(KEYS)
 
 
-@pytest.mark.parametrize(("verb", "end"), [("resume", 1), ("rollback", 0)])
+@pytest.mark.parametrize(
+    ("verb", "end"), [("resume", 1), pytest.param("rollback", 0, marks=pytest.mark.slow)]
+)
 def test_a_replica_that_joined_meanwhile_may_take_over(ctl: Any, create: Create, verb: str, end: int) -> None:
     port = filled(create, "--repl-diskless-sync-delay", "0")
     with after(AtomicMover, "move", interrupt):
@@ -205,7 +227,9 @@ def test_a_replica_that_joined_meanwhile_may_take_over(ctl: Any, create: Create,
     assert sorted(send(new, "KEYS k*")) == sorted(KEYS)
 
 
-@pytest.mark.parametrize("verb", ["resume", "rollback"])
+@pytest.mark.costly
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("verb", ["resume", pytest.param("rollback", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("lost", ["source", "receiver"])
 def test_a_change_ends_although_one_end_is_forgotten(ctl: Any, create: Create, verb: str, lost: str) -> None:
     port = filled(create)
@@ -224,6 +248,8 @@ def test_a_change_ends_although_one_end_is_forgotten(ctl: Any, create: Create, v
     assert "nothing is unfinished" in ctl("resume")
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_the_autopilot_reports_a_loss(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = filled(create)
     send(port + 1, *(f"SET {n} kept" for n in range(2000) if key_slot(b"%d" % n) >= 8192), "SAVE")
@@ -233,7 +259,8 @@ def test_the_autopilot_reports_a_loss(ctl: Any, create: Create, tmp_path: Path) 
     assert "lost moved keys" in output
 
 
-@pytest.mark.parametrize("verb", ["resume", "rollback"])
+@pytest.mark.costly
+@pytest.mark.parametrize("verb", ["resume", pytest.param("rollback", marks=pytest.mark.slow)])
 def test_no_atomic_lasts_for_the_whole_change(ctl: Any, create: Create, verb: str) -> None:
     port = filled(create)
     with after(KeyMover, "move", interrupt):

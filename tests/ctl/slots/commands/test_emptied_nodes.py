@@ -10,7 +10,7 @@ from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 LIBRARY = "#!lua name=one\nredis.register_function('f', function() return 1 end)"
 
@@ -22,7 +22,10 @@ def with_empty_primary(ctl: Any, create: Create) -> tuple[int, tuple[str, ...]]:
     return port, ("reshard", "--from", str(port), "--to", str(port + 1), "--slot", "0", "--yes")
 
 
-@pytest.mark.parametrize(("verb", "other_slot"), [("fix", "closed"), ("fix", "open"), ("resume", "open")])
+@pytest.mark.parametrize(
+    ("verb", "other_slot"),
+    [("fix", "closed"), pytest.param("fix", "open", marks=pytest.mark.slow), ("resume", "open")],
+)
 def test_a_last_slot_leaves_after_the_other_keys(
     ctl: Any, create: Create, verb: str, other_slot: str
 ) -> None:
@@ -39,6 +42,7 @@ def test_a_last_slot_leaves_after_the_other_keys(
     assert send(port if other_slot == "closed" else port + 1, "GET a") == "kept"
 
 
+@pytest.mark.costly
 def test_a_rollback_empties_no_node_with_other_keys(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -66,6 +70,7 @@ def test_the_only_copy_of_a_library_is_not_removed(ctl: Any, create: Create) -> 
     ctl("remove-node", str(port), "--dry-run")
 
 
+@pytest.mark.slow
 def test_an_emptied_primary_does_not_take_its_replica_along(ctl: Any, create: Create) -> None:
     port = create(2, 0, "--server", program("redis-server")) + 1
     ctl("add-node", "--replica-of", str(port), "--yes")
@@ -79,6 +84,7 @@ def test_an_emptied_primary_does_not_take_its_replica_along(ctl: Any, create: Cr
     assert "may have the only copy" in ctl("remove-node", str(port), "--dry-run", status=1)
 
 
+@pytest.mark.costly
 def test_fix_empties_no_node_with_the_only_copy_of_a_library(ctl: Any, create: Create) -> None:
     port, reshard = with_empty_primary(ctl, create)
     ctl(*reshard)
@@ -91,6 +97,7 @@ def test_fix_empties_no_node_with_the_only_copy_of_a_library(ctl: Any, create: C
     ctl("fix", "--yes")
 
 
+@pytest.mark.slow
 def test_a_rollback_of_the_last_slot_keeps_the_library_and_the_role(ctl: Any, create: Create) -> None:
     port, reshard = with_empty_primary(ctl, create)
     ctl(*reshard)

@@ -70,6 +70,7 @@ def test_the_advice_for_removing_its_primary_works(ctl: Any, free_run: Callable[
     assert send(base + 2, "MSET a 1 b 2", "LCS a b LEN") == 0
 
 
+@pytest.mark.quick
 def test_options_that_contradict_it_are_refused(ctl: Any) -> None:
     assert "Give only" in ctl("create", "--one-shard", "--nodes", "6", "--replicas", "1", status=2)
     assert "--one-shard needs Shoal" in ctl("create", "--one-shard", "--server", "valkey-server", status=2)

@@ -10,10 +10,10 @@ from ctl.slots.execute.loss_watch import LossWatch
 from small_clusters import Create, send
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
-@pytest.mark.parametrize("verb", ["reshard", "remove-node"])
+@pytest.mark.parametrize("verb", ["reshard", pytest.param("remove-node", marks=pytest.mark.slow)])
 def test_resume_says_how_to_go_on(ctl: Any, create: Create, verb: str) -> None:
     target = create(2, 0, "--", "--repl-diskless-sync-delay", "0")
     source = target + 1

@@ -80,6 +80,7 @@ def test_a_hot_key_is_reported_in_its_slot(filled: Any) -> None:
     assert (hot["key"], hot["slot"]) == ("k1", SLOT)
 
 
+@pytest.mark.guarantee
 def test_it_moves_atomically_even_if_other_slots_do_not(filled: Any) -> None:
     move = ("reshard", "--slot", f"{SLOT - 1}-{SLOT}", "--to", str(other(filled)), "--no-atomic")
     assert "each in one step: 1." in filled(*move, "--dry-run")

@@ -56,7 +56,14 @@ def test_a_source_that_misses_the_announcement_is_waited_for() -> None:
         check_move(cluster)
 
 
-@pytest.mark.parametrize("server", ["shoal", REDIS, "valkey-9/valkey-server"])
+@pytest.mark.parametrize(
+    "server",
+    [
+        "shoal",
+        pytest.param(REDIS, marks=pytest.mark.slow),
+        pytest.param("valkey-9/valkey-server", marks=pytest.mark.slow),
+    ],
+)
 def test_an_earlier_job_may_end_just_before_the_new_one_starts(server: str) -> None:
     with two_shards(server) as cluster:
         earlier = [SLOTS[:1]]

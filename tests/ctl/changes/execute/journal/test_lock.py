@@ -28,7 +28,7 @@ from node.resp.client import TimedOut
 from small_clusters import Create, send
 from waiting import wait_until_async
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
 async def holder_of(three: Any) -> Any:

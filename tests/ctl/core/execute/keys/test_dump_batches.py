@@ -37,6 +37,7 @@ def test_a_scan_and_a_comparison_evict_nothing(ctl: Any, create: Create, full: S
     assert full.call("DBSIZE") == send(port, "DBSIZE") == 100
 
 
+@pytest.mark.slow
 def test_a_comparison_evicts_no_extra_key_of_the_copy(ctl: Any, full: Server) -> None:
     full.call("FLUSHALL")
     for number in range(10):
@@ -67,19 +68,29 @@ def add_large_value(node: Server) -> None:
     node.call("CONFIG", "SET", "maxmemory", send(node.port, "INFO")["used_memory"] + (3 << 20))
 
 
-@pytest.mark.parametrize("options", ["--scan", "--cutover", "--scan --cutover"])
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--scan",
+        pytest.param("--cutover", marks=pytest.mark.slow),
+        pytest.param("--scan --cutover", marks=pytest.mark.slow),
+    ],
+)
 def test_evictions_for_a_value_fail_an_import(run: Callable[..., str], full: Server, options: str) -> None:
     add_large_value(full)
     assert "evicted meanwhile" in run("import", *options.split(), "--yes", status=1)
     assert full.call("DEL", "absent") == 0  # it accepts writes
 
 
+@pytest.mark.slow
 def test_a_comparison_reports_its_evictions(run: Callable[..., str], full: Server) -> None:
     add_large_value(full)
     assert "evict" not in run("import", "--yes")
     assert "evicted meanwhile" in run("verify", "--ignore-extra", status=1)
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_an_import_notices_evictions_under_a_passing_limit(
     ctl: Any, create: Create, full: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -95,7 +106,15 @@ def test_an_import_notices_evictions_under_a_passing_limit(
     assert "evicted" in ctl("import", full.address, "--scan", "--yes", status=1)
 
 
-@pytest.mark.parametrize("options", ["", "--scan", "--cutover", "--scan --cutover"])
+@pytest.mark.parametrize(
+    "options",
+    [
+        "",
+        pytest.param("--scan", marks=pytest.mark.slow),
+        pytest.param("--cutover", marks=pytest.mark.slow),
+        pytest.param("--scan --cutover", marks=pytest.mark.slow),
+    ],
+)
 def test_a_full_cache_is_imported_verified_and_backed_up(
     ctl: Any, run: Callable[..., str], full: Server, tmp_path: Path, options: str
 ) -> None:
@@ -110,6 +129,7 @@ def test_a_full_cache_is_imported_verified_and_backed_up(
     assert "use --ignore-extra" in run("verify", status=1)
 
 
+@pytest.mark.slow
 def test_evictions_for_notifications_fail_an_import(
     run: Callable[..., str], full: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -124,7 +144,7 @@ def test_evictions_for_notifications_fail_an_import(
     assert "evicted meanwhile" in run("import", "--scan", "--cutover", "--yes", status=1)
 
 
-@pytest.mark.parametrize("verb", ["backup", "archive"])
+@pytest.mark.parametrize("verb", ["backup", pytest.param("archive", marks=pytest.mark.slow)])
 def test_a_backup_accepts_a_backlog_above_the_free_memory(
     ctl: Any, full: Server, tmp_path: Path, verb: str
 ) -> None:
@@ -139,7 +159,9 @@ def test_a_backup_accepts_a_backlog_above_the_free_memory(
     assert full.call("DBSIZE") == 100
 
 
-@pytest.mark.parametrize("module", ["backup.execute.take", "importing.execute.run"])
+@pytest.mark.parametrize(
+    "module", ["backup.execute.take", pytest.param("importing.execute.run", marks=pytest.mark.slow)]
+)
 def test_evictions_before_a_snapshot_are_a_failure(
     ctl: Any,
     run: Callable[..., str],
