@@ -91,9 +91,9 @@ def test_compare_and_set(start: Start) -> None:
 
 def test_a_replica_and_a_restart_need_no_module(start: Start) -> None:
     """They are told the effects."""
-    primary = start("--loadmodule", CAS, "--appendonly", "yes")
+    primary = start("--loadmodule", CAS)
     port = primary.connection_pool.connection_kwargs["port"]
-    replica = start("--replicaof", "127.0.0.1", str(port), "--save", "")
+    replica = start("--replicaof", "127.0.0.1", str(port))
     wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
     primary.set("k", "a")
     assert primary.execute_command("CAS.SET", "k", "a", "b") == 1
@@ -101,7 +101,7 @@ def test_a_replica_and_a_restart_need_no_module(start: Start) -> None:
     process = psutil.Process(primary.info("server")["process_id"])
     shut_down(primary, nosave=True)
     process.wait(DEADLINE_S)
-    again = start("--appendonly", "yes", port=port)
+    again = start(port=port)
     wait_until(lambda: not int(again.info("persistence")["loading"]))
     assert again.get("k") == b"b"
 
@@ -118,7 +118,7 @@ def test_settings_that_make_no_sense_end_the_start(tmp_path: Path, fork_node: Ca
 def test_the_example_of_the_page_works(start: Start, tmp_path: Path) -> None:
     file = tmp_path / "example.py"
     file.write_text(STOCK)
-    client = start("--enable-module-command", "local", "--save", "")
+    client = start("--enable-module-command", "local")
     assert client.execute_command("MODULE", "LOAD", str(file)) == b"OK"
     client.set("pens", 5)
     assert client.execute_command("STOCK.TAKE", "pens", 3) == 2

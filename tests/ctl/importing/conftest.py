@@ -56,7 +56,7 @@ def start(
             directory = tmp_path / str(port)
             directory.mkdir()
             with (directory / "log").open("wb") as log:
-                argv = ["--port", str(port), "--dir", str(directory), "--save", "", *arguments]
+                argv = ["--port", str(port), "--dir", str(directory), *arguments]
                 nodes.append(fork_node(argv, output=log.fileno(), directory=directory))
         else:
             server = start_peer(name, *arguments)

@@ -201,6 +201,7 @@ def test_a_planned_failover_in_a_cluster_needs_no_new_copy(target: Side) -> None
 
 
 def test_a_clean_restart_needs_no_new_copy(target: Side) -> None:
+    """The source is a cache: its snapshot has the replication ID, which an AOF lacks."""
     setup = testing.Node(config={**SYNC_AT_ONCE, "save": "3600 1"})
     with started(setup) as source, Import(source.address, target, "--live") as running:
         running.catch_up(source)

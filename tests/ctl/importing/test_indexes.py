@@ -35,7 +35,7 @@ def call(target: Any, tmp_path: Path) -> Iterator[Caller]:
 
 @pytest.fixture
 def source(start: Any) -> Any:
-    source = start("shoal", "--appendonly", "yes", "--appendfsync", "no")
+    source = start("shoal")
     define(source.execute_command)
     fill(source.execute_command)
     return source
@@ -120,7 +120,7 @@ def test_the_forms_in_which_definitions_are_propagated(target: Any, call: Caller
 
 
 def test_the_aof_of_a_cluster_node_brings_its_indexes(target: Any, call: Caller) -> None:
-    with Cluster(shards=1, replicas=0, config={"appendonly": "yes", "appendfsync": "no"}) as cluster:
+    with Cluster(shards=1, replicas=0) as cluster:
         [source] = cluster.nodes
         define(source.call)
         for line in ("FT.CREATE gone SCHEMA t TEXT", "FT.DROPINDEX gone"):

@@ -12,7 +12,7 @@ from shoal import testing
 pytestmark = pytest.mark.costly
 
 DURABLE = {
-    **SYNC_AT_ONCE, "appendonly": "yes", "appendfsync": "no", "cluster-node-timeout": 60_000,
+    **SYNC_AT_ONCE, "cluster-node-timeout": 60_000,
     "min-replicas-to-acknowledge": 1, "min-replicas-acknowledge-timeout": 60_000,
 }  # fmt: skip
 

@@ -118,7 +118,7 @@ def planted(column: int) -> str:
 def test_a_difference_in_each_type_is_found(
     ctl: Any, verify: Verify, start: Any, cluster: Cluster, tmp_path: Path, kind: str
 ) -> None:
-    server = start("shoal", "--appendonly", "yes", "--appendfsync", "no", *" ".join(LARGE_ENCODINGS).split())
+    server = start("shoal", *" ".join(LARGE_ENCODINGS).split())
     definitions = f'FUNCTION LOAD "{LIBRARY % 1}"; FT.CREATE idx PREFIX 1 doc: SCHEMA a TEXT'
     for port in (server.port, cluster.proxy_port):
         send(port, f"{planted(0)}; {definitions}; SELECT 3; SET other 1")

@@ -367,7 +367,7 @@ def test_a_value_above_the_limits_reaches_replica_aof_and_archive(
     ctl: Any, source: Server, target: Server, tmp_path: Path
 ) -> None:
     source.call("RPUSH", "list", *(parts := [random.randbytes(100_000) for _ in range(15)]))
-    with Cluster(shards=1, replicas=1, config={**LIMITS, "appendonly": "yes"}) as cluster:
+    with Cluster(shards=1, replicas=1, config=LIMITS) as cluster:
         primary = cluster.primary_of("list")
         [replica] = [node for node in cluster.nodes if node.port != primary.port]
         with Archiver(folder := tmp_path / "backups", "--addr", primary.address) as running:

@@ -298,7 +298,7 @@ def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
 def test_a_backup_of_a_primary_that_awaits_its_election_fails_and_replaces_none(
     ctl: Any, folder: Path
 ) -> None:
-    config = {"appendonly": "yes", "min-replicas-to-acknowledge": 1, "cluster-node-timeout": 60_000}
+    config = {"min-replicas-to-acknowledge": 1, "cluster-node-timeout": 60_000}
     with Cluster(shards=1, replicas=1, witness=True, config=config) as cluster:
         primary, replica = cluster.nodes[:2]
         primary.call("SET", "key", "old")

@@ -19,7 +19,6 @@ pytestmark = pytest.mark.costly
 DURABLE = {
     "min-replicas-to-acknowledge": 1,
     "min-replicas-acknowledge-timeout": 30_000,
-    "appendonly": "yes",
     "cluster-node-timeout": 15_000,
 }
 DRILL = (

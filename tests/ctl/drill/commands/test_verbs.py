@@ -26,6 +26,7 @@ from ctl.drill.plan.records import DrillRecords
 from ctl.errors import CtlError
 from ctl.local.execute import cluster as local
 from modes import WITH_A_REPLICA
+from seeded import slow_after
 from verbs import begun
 from waiting import wait_until, wait_until_async
 
@@ -36,6 +37,7 @@ BRIEF = ("--duration", "0.1")  # `hold` prolongs these two
 PAST_THE_TIMEOUT = ("--duration", "3.1")
 PATIENT = ("--client-timeout-ms", "60000", "--max-unavailable-ms", "60000")
 QUICK = ("--warm-up", "0.2", "--rate", "200", "--keys", "16", "--yes")
+WITH_FAULTS = "--node-option=enable-debug-command=yes"
 TIMEOUT_S = 60
 
 Hold = Callable[..., None]
@@ -82,8 +84,12 @@ def made(directory: Path, port: int, *options: str) -> Iterator[Drills]:
 
 @pytest.fixture(scope="module")
 def shoal(tmp_path_factory: pytest.TempPathFactory, free_run: Callable[[int], int]) -> Iterator[Drills]:
-    options = ("--node-option", "enable-debug-command=yes", "--node-option", "appendonly=yes")
-    yield from made(tmp_path_factory.mktemp("drills") / "shoal", free_run(6), *options)
+    yield from made(tmp_path_factory.mktemp("drills") / "shoal", free_run(6), WITH_FAULTS)
+
+
+@pytest.fixture
+def cache(tmp_path: Path, free_run: Callable[[int], int]) -> Iterator[Drills]:
+    yield from made(tmp_path / "cache", free_run(6), WITH_FAULTS, "--cache")
 
 
 @pytest.fixture(scope="module")
@@ -94,7 +100,7 @@ def redis(
     yield from made(directory, free_run(6), "--server", redis_server_path)
 
 
-@pytest.fixture(scope="module", params=["shoal", "redis"])
+@pytest.fixture(scope="module", params=slow_after(1, ["shoal", "redis"]))
 def watched(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, free_run: Callable[[int], int]
 ) -> Iterator[Drills]:
@@ -282,8 +288,8 @@ def test_sentinels_are_drilled_by_commands_of_the_operator(
     assert "told to clients" in milestones(report)
 
 
-def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drills, hold: Hold) -> None:
-    """A primary alone goes on until it notices the cut; the drill must see that, or it sees nothing."""
+def test_partition_reports_lost_writes_acknowledged_by_the_minority(cache: Drills, hold: Hold) -> None:
+    """A cache's primary goes on until it notices the cut; the drill must see that, or it sees nothing."""
     cut_ms = 0.0
 
     async def note_the_cut(records: DrillRecords) -> None:
@@ -293,7 +299,7 @@ def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drill
         await failed_over(records)
 
     hold(note_the_cut)
-    report = shoal.report("partition", *BRIEF, "--max-lost", "0", status=1)
+    report = cache.report("partition", *BRIEF, "--max-lost", "0", status=1)
     failed = [each["what"] for each in report["judgements"] if not each["passed"]]
     assert failed == ["acknowledged writes lost"]
     alone = report["sides"][0]
@@ -305,7 +311,7 @@ def test_partition_reports_lost_writes_acknowledged_by_the_minority(shoal: Drill
     assert len(others) <= 1 < len(later) - len(others)
     assert [each["expected"] for each in report["outages"]] == [False] * 3 + [True] * 3
     assert "promotion" in milestones(report)
-    no_trace(shoal)
+    no_trace(cache)
 
 
 def test_a_partition_does_not_wait_for_the_node_timeout(
@@ -320,7 +326,7 @@ def test_a_partition_does_not_wait_for_the_node_timeout(
         said.extend((await trio.run_process(args, capture_stdout=True)).stdout.decode().split())
 
     said: list[str] = []
-    port = create(6, 1, "--node-option=enable-debug-command=yes")
+    port = create(6, 1, WITH_FAULTS)
     hold(explain)
     report = type(ctl)(ctl.directory, "drill").json("partition", *BRIEF, *QUICK)
     assert any(each["text"].startswith("The machine of node") for each in report["timeline"])
@@ -496,9 +502,6 @@ def test_rolling_restart_of_shoal_nodes(shoal: Drills) -> None:
 
 @pytest.mark.slow
 def test_a_slow_disk_delays_writes_that_are_synced(shoal: Drills) -> None:
-    for port in shoal.ports:
-        with Redis(port=port) as node:
-            node.config_set("appendfsync", "always")
     report = shoal.report(
         "slow-disk", "--delay-ms", "300", "--duration", "2", "--max-unavailable-ms", "100", status=1
     )
@@ -509,13 +512,14 @@ def test_a_slow_disk_delays_writes_that_are_synced(shoal: Drills) -> None:
 
 
 def test_a_partition_without_a_majority_exceeds_the_limit(ctl: Any, create: Callable[..., int]) -> None:
-    create(2, 0, "--node-option=enable-debug-command=yes")
+    create(2, 0, WITH_FAULTS)
     drills = type(ctl)(ctl.directory, "drill")
     report = drills.json("partition", "--duration=1", "--max-unavailable-ms=100", *QUICK, status=1)
     assert all(each["expected"] for each in report["outages"])
 
 
+@pytest.mark.cache_mode
 def test_a_slow_disk_drill_says_that_it_delays_no_write(ctl: Any, create: Callable[..., int]) -> None:
-    create(1, 0, "--node-option=enable-debug-command=yes")
+    create(1, 0, WITH_FAULTS)
     report = type(ctl)(ctl.directory, "drill").json("slow-disk", "--duration=0.1", *QUICK)
     assert "has no AOF" in " ".join(report["notes"])
