@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t
 from libc.string cimport memmove, strlen
 
 from node.base.borrowed cimport list_item, list_len
-from node.base.parallel cimport ensure_node_lock, is_parallel
+from node.base.parallel cimport add_count, ensure_node_lock, is_parallel
 from node.client.client cimport ON
 from node.client.guard cimport LATEST
 from node.client.held cimport cancel_replacements
@@ -158,6 +158,8 @@ cdef int _run_all(Dispatcher dispatcher, Call call, const Transaction* transacti
                 is_misrouted = call.command.identity == SELECT and _has_unsharded(call.client.databases)
                 continue
         dispatcher.run(call)
+        if transaction.ignores_watch:  # a part of a split request, which its client's node has counted
+            add_count(&(<Command> queued_command(transaction, index)).counts.internal, 1)
         if call.from_primary and not call.client.imports and call.out[start] == c"-":
             # The commands after it assume data that we do not have.
             call.client.command = <PyObject*> call.command

@@ -85,9 +85,10 @@ def test_a_request_counts_once(cluster, at):
     client = cluster.connect(at, ("MGET", "a", "b", "c"), ("CONFIG", "RESETSTAT"))
     client.pipeline(*[("SET", key, "x") for key in "abccc"], ("MGET", "a", "b", "c"), ("DBSIZE",))
     client.pipeline(("MULTI",), ("APPEND", "c", 1), ("APPEND", "c", 1), ("EXEC",), ("LPOP", "a"))
+    assert client.ask("MSET", "a", 1, "b", 1) == b"OK"
     assert cluster.admins[1].ask("WAIT", 1, 0) == 1
     counts = counters(client)
-    expected = {"set": 5, "mget": 1, "dbsize": 1, "multi": 1, "append": 2, "exec": 1, "lpop": 1}
+    expected = {"set": 5, "mget": 1, "mset": 1, "dbsize": 1, "multi": 1, "append": 2, "exec": 1, "lpop": 1}
     assert {name: counts[f"cmdstat_{name} calls"] for name in expected} == expected
     assert counts["total_commands_processed"] == sum(counts[n] for n in counts if n.endswith(" calls"))
     assert (counts["keyspace_hits"], counts["errorstat_WRONGTYPE count"]) == (3, 1)
