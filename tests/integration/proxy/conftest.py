@@ -113,7 +113,7 @@ class Cluster:
 
 @contextmanager
 def running(free_port: Callable[[], int], *options: str) -> Iterator[Cluster]:
-    """`options` are pairs such as "--appendonly", "yes"."""
+    """`options` are pairs such as "--worker-threads", "3"."""
     config = CONFIG | dict(zip(options[::2], options[1::2], strict=True))
     ports = [free_port() for _ in range(4)]
     own = [{"cluster-proxy-port": port} for port in ports]

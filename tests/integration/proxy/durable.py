@@ -9,8 +9,6 @@ from waiting import wait_until
 
 from .conftest import Connection
 
-CONFIG = {"cache": "no"}
-
 
 def stat(node: Server, name: str) -> int:
     return int(field(node, name))
@@ -52,7 +50,7 @@ class DurableCluster:
 
 @contextmanager
 def durable(free_port: Callable[[], int], **directives: object) -> Iterator[DurableCluster]:
-    config = CONFIG | {name.replace("_", "-"): value for name, value in directives.items()}
+    config = {name.replace("_", "-"): value for name, value in directives.items()}
     ports = [free_port() for _ in range(6)]
     own = [{"cluster-proxy-port": port} for port in ports]
     with testing.Cluster(shards=3, replicas=1, voters=True, config=config, node_config=own) as setup:

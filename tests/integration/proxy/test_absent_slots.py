@@ -9,6 +9,7 @@ import pytest
 
 from gossip.slots import key_slot
 from programs import program
+from seeded import slow_after
 from shoal import testing
 from waiting import wait_until
 
@@ -105,7 +106,9 @@ def write(cluster, number: int, *requests) -> None:
 
 
 @pytest.mark.parametrize("away", WAYS)
-@pytest.mark.parametrize("writes", [["SET c 1"], ["SET c 1", "DEL c"]], ids=["set", "set and deleted"])
+@pytest.mark.parametrize(
+    "writes", slow_after(1, [["SET c 1", "DEL c"], ["SET c 1"]]), ids=["set and deleted", "set"]
+)
 def test_a_watch_of_a_missing_key_fails(cluster, away, writes):
     watchers = on_both_ports(cluster, ("WATCH", "c"))
     with away(cluster) as writer:
@@ -159,7 +162,7 @@ def test_clients_of_a_proxy_port_keep_waiting_and_listening(cluster, away):
     assert [[each.next()[2], each.next()[2]] for each in subscribers] == [[b"away", b"back"]] * 3
 
 
-@pytest.mark.parametrize("away", WAYS)
+@pytest.mark.parametrize("away", slow_after(1, WAYS))
 def test_cursors_go_on(cluster, away):
     keys = [b"{c}%d" % number for number in range(200)]
     client = cluster.connect(0, ("FT.CREATE", "index", "SCHEMA", "n", "NUMERIC"))
@@ -188,7 +191,9 @@ def wait_for_blocked(admin, count: int) -> None:
     wait_until(lambda: admin.info("clients")["blocked_clients"] == str(count))
 
 
-@pytest.mark.parametrize("at", [None, 0, 1], ids=["ordinary port", "another node", "the owner"])
+@pytest.mark.parametrize(
+    "at", slow_after(2, [None, 0, 1]), ids=["ordinary port", "another node", "the owner"]
+)
 def test_a_waiting_move_does_not_recreate_a_destination_that_has_left(start_cluster, at):
     cluster = start_cluster()
     source, waiter = cluster.admins[1], cluster.direct(1) if at is None else cluster.connect(at)
@@ -207,6 +212,7 @@ def test_a_waiting_move_does_not_recreate_a_destination_that_has_left(start_clus
     assert waiter.ask("LRANGE", "{c}to", 0, -1) == [b"old", b"1", b"2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at", [0, 1])
 def test_a_waiting_read_of_samples_follows_its_series_and_times_out_there(start_cluster, at):
     cluster = start_cluster()
@@ -220,6 +226,7 @@ def test_a_waiting_read_of_samples_follows_its_series_and_times_out_there(start_
     assert len(reader.ask("TS.READ", "c", "-", "BLOCK", 10, 3)) == 2
 
 
+@pytest.mark.slow
 def test_broadcasts_cover_a_primary_that_imports_its_first_slot(start_cluster):
     cluster = start_cluster()
     cluster.admins[3].ask("CLUSTER", "RESET", "SOFT")  # the replica becomes an empty primary
@@ -262,6 +269,7 @@ def hand_over(setup, source, target):
     setup.settle()
 
 
+@pytest.mark.cache_mode
 def test_a_slot_that_leaves_redis_ends_watches_and_caches(beside_redis):
     setup, watcher, cache = beside_redis
     redis, ours = setup.nodes
@@ -275,6 +283,7 @@ def test_a_slot_that_leaves_redis_ends_watches_and_caches(beside_redis):
     assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None
 
 
+@pytest.mark.cache_mode
 def test_a_watch_at_redis_ends_if_its_key_was_read_during_a_move_that_is_given_up(beside_redis):
     setup, watcher, writer = beside_redis
     redis, ours = setup.nodes
@@ -289,6 +298,7 @@ def test_a_watch_at_redis_ends_if_its_key_was_read_during_a_move_that_is_given_u
         assert watcher.pipeline(("MULTI",), ("SET", "c", 2), ("EXEC",))[-1] is None, read
 
 
+@pytest.mark.cache_mode
 def test_a_transaction_at_redis_fails_if_its_watched_and_queued_keys_are_apart(beside_redis):
     setup, watcher, writer = beside_redis
     redis, ours = setup.nodes
@@ -299,6 +309,7 @@ def test_a_transaction_at_redis_fails_if_its_watched_and_queued_keys_are_apart(b
     assert watcher.pipeline(*increment)[-1] is None
 
 
+@pytest.mark.cache_mode
 def test_an_importing_redis_gets_only_the_keys_that_the_owner_lacks(beside_redis):
     setup, watcher, cache = beside_redis
     redis, ours = setup.nodes
@@ -320,6 +331,7 @@ def test_an_importing_redis_gets_only_the_keys_that_the_owner_lacks(beside_redis
     assert watcher.pipeline(("MULTI",), ("PING",), ("EXEC",))[-1] is None
 
 
+@pytest.mark.cache_mode
 def test_a_flush_reaches_a_node_that_imports_its_first_slot_from_redis(beside_redis):
     setup, client, _ = beside_redis
     redis, ours = setup.nodes
@@ -331,7 +343,7 @@ def test_a_flush_reaches_a_node_that_imports_its_first_slot_from_redis(beside_re
     assert client.pipeline(("GET", "c"), ("FLUSHALL",), ("GET", "c")) == [b"1", b"OK", None]
 
 
-@pytest.mark.parametrize("others", [(), ("a",)], ids=["one slot", "two slots"])
+@pytest.mark.parametrize("others", slow_after(1, [(), ("a",)]), ids=["one slot", "two slots"])
 def test_a_watch_at_the_importer_ends_if_only_the_owner_gives_up_the_move(start_cluster, others):
     cluster = start_cluster()
     open_slot(cluster, 1, 2)
@@ -347,6 +359,7 @@ def test_a_watch_at_the_importer_ends_if_only_the_owner_gives_up_the_move(start_
     assert cluster.admins[2].ask("DBSIZE") == 0
 
 
+@pytest.mark.slow
 def test_a_watch_at_the_importer_ends_when_the_slot_is_opened_again(start_cluster):
     cluster = start_cluster()
     open_slot(cluster, 1, 2)
@@ -374,6 +387,7 @@ def test_a_transaction_does_not_follow_ask_to_a_copy_of_a_key_that_has_not_moved
     assert clients[0].ask("MGET", "c", "{c}n") == [b"4", b"8"]
 
 
+@pytest.mark.cache_mode
 def test_nor_does_it_follow_the_ask_of_redis(beside_redis):
     setup, client, _ = beside_redis
     redis, ours = setup.nodes

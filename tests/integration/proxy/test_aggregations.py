@@ -9,6 +9,8 @@ from redis.cluster import RedisCluster
 from redis.commands.search.aggregation import AggregateRequest
 from redis.commands.search.hybrid_query import HybridQuery, HybridSearchQuery, HybridVsimQuery
 
+pytestmark = pytest.mark.costly
+
 SCHEMA = "SCHEMA g TAG n NUMERIC t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC COSINE"
 REDUCERS = (
     "COUNT 0", "SUM 1 n", "AVG 1 n", "STDDEV 1 n", "MIN 1 n", "QUANTILE 2 n 0.3", "TOLIST 1 t",

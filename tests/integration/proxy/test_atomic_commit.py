@@ -223,6 +223,7 @@ def test_a_full_sync_carries_the_part_and_the_mark(start_transfer):
     assert transfer.outcome() == ALL
 
 
+@pytest.mark.slow
 def test_ctl_names_an_undecided_transaction_and_warns_of_splitting_it(start_transfer):
     transfer = start_transfer()
     transfer.inherited()
@@ -350,7 +351,7 @@ def test_a_shard_keeps_its_record_while_a_part_is_undecided(start_transfer):
 
 
 def test_a_shard_without_a_replica_finds_its_part_after_a_restart(start_cluster):
-    cluster = start_cluster(*ON, "--cache", "no")
+    cluster = start_cluster(*ON)
     first = cluster.nodes[in_order(cluster)[0]]
     with held_up(cluster, cluster.connect(3), INCREMENTS):
         first.pause()
@@ -365,9 +366,7 @@ def test_a_shard_without_a_replica_finds_its_part_after_a_restart(start_cluster)
     wait_until(lambda: not any(stat(node, "remembered_transactions") for node in cluster.nodes))
 
 
-# In a cache
-
-
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("workers", ["1", "3"])
 def test_a_cache_decides_without_the_clients_node(start_cluster, workers):
     cluster = start_cluster(*ON, "--worker-threads", workers)
@@ -410,7 +409,7 @@ def test_a_part_is_dropped_once_its_other_shard_is_forgotten(start_cluster):
 
 def test_a_request_within_one_shard_prepares_nothing(start_cluster):
     """The keys a and d have the same owner."""
-    cluster = start_cluster(*ON, "--appendonly", "yes", "--appendfsync", "always")
+    cluster = start_cluster(*ON)
     client = cluster.connect(0, ("MSET", "a", 1, "d", 1), *transaction("INCR a", "INCR d"), ("MGET", *KEYS))
 
     def logged():
@@ -422,6 +421,7 @@ def test_a_request_within_one_shard_prepares_nothing(start_cluster):
     assert b"shoal-commit done" in logged()
 
 
+@pytest.mark.cache_mode
 def test_transactions_are_refused_while_valkey_is_a_member():
     """It could take over, and would know nothing of a prepared part."""
     with Cluster(shards=2, replicas=0, proxy=True) as cluster, redis.Redis(port=cluster.proxy_port) as client:

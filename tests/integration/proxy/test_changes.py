@@ -207,8 +207,6 @@ def test_a_watch_does_not_outlive_the_move_of_its_slot(cluster, at):
 def test_only_writes_in_flight_fail_when_a_primary_is_killed(start_cluster):
     """The counters also show that no write was repeated, and that none was lost after its reply."""
     cluster = start_cluster()
-    assert cluster.admins[1].ask("CONFIG", "SET", "min-replicas-to-acknowledge", 1) == b"OK"
-    wait_until(lambda: cluster.admins[1].info("replication")["confirming_replicas"] == "1")
     with counting(cluster, (0, 2, 3)) as (counters, _):
         cluster.nodes[1].kill()
         wait_until(lambda: cluster.admins[3].ask("ROLE")[0] == b"master")

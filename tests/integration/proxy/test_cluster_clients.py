@@ -13,6 +13,8 @@ from redis.cluster import LoadBalancingStrategy, RedisCluster
 from forwarder import Forwarder
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 NO_CLUSTER = "-ERR This instance has cluster support disabled"
 TOPOLOGY = [("CLUSTER", name) for name in ("SLOTS", "SHARDS", "NODES", "MYID")]
 KEYS = [b"a", b"b", b"c"]
@@ -37,6 +39,7 @@ def test_redis_py_needs_no_option_at_the_same_port(cluster, at, protocol):
         assert (sorted(client.scan_iter()), client.dbsize()) == (KEYS, 3)
 
 
+@pytest.mark.slow
 def test_redis_py_works_through_another_port_and_a_failover(start_cluster):
     cluster = start_cluster()
     cluster.connect(0)

@@ -5,6 +5,10 @@ from functools import partial
 
 import pytest
 
+from seeded import slow_after
+
+pytestmark = pytest.mark.costly
+
 READ, WRITE = "GET a, GET b, GET c", "other: SET a 1, SET b 1, SET c 1"
 SESSIONS = {
     "OPTIN": [
@@ -80,6 +84,7 @@ def transcript(connect, steps, replicate=lambda: None) -> list:
     return seen
 
 
+@pytest.mark.parametrize("at", slow_after(1, [0, 1, 3]))
 def test_sessions_are_as_on_one_server(cluster, start_single, at):
     connect_single = start_single()
     admins = [connect_single(), *cluster.admins]
@@ -102,6 +107,7 @@ def test_a_link_has_the_flags_of_its_client(cluster):
     assert set(flags) >= set(b"eT")
 
 
+@pytest.mark.guarantee
 def test_a_subscriber_that_loses_its_permission_is_disconnected(cluster, at):
     """Even if only the node that has the messages knows of it so far."""
     for admin in cluster.admins:

@@ -10,6 +10,8 @@ from shoal import testing
 from shoal.testing.forks import HASH_SEEDS
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 NAMES = sorted(b"{c}%d" % number for number in range(5000))
 PAIRS = [arg for name in NAMES for arg in (name, 1)]
 WRITES = (("MSET", *PAIRS), ("HSET", "h", *PAIRS), ("SADD", "s", *NAMES), ("ZADD", "z", *PAIRS[::-1]))
@@ -104,6 +106,7 @@ def assert_scans_survive(port, change):
     assert missed == dict.fromkeys(SCANS, 0)
 
 
+@pytest.mark.slow
 def test_scans_survive_a_reshard(two_secrets):
     with testing.Cluster(shards=2, replicas=0, proxy=True, config=UNSHARDED) as setup:
         assert_scans_survive(setup.proxy_port, lambda: setup.reshard([database_slot(1)], to=setup.nodes[0]))
@@ -119,6 +122,7 @@ def test_scans_survive_a_restart(two_secrets):
         assert_scans_survive(node.port, node.restart)
 
 
+@pytest.mark.slow
 def test_scans_that_alternate_between_primary_and_replica_end(two_secrets):
     """With 8,192 members, each node has split about half of its buckets."""
     with testing.Sentinels(sentinels=1) as setup:

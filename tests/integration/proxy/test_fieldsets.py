@@ -4,6 +4,8 @@ import pytest
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 PREPARE = ("HIMPORT", "PREPARE", "s", "f", "12:g")
 
 
@@ -34,6 +36,7 @@ def test_a_fieldset_outlasts_links_and_owners(cluster, at):
     assert client.pipeline(("RESET",), ("HIMPORT", "SET", "c", "s", 1, 2))[1] == "-ERR no such fieldset"
 
 
+@pytest.mark.slow
 def test_a_node_that_is_full_or_stale_prepares_fields_for_other_owners(start_cluster):
     cluster = start_cluster()
     cluster.admins[0].ask("CONFIG", "SET", "maxmemory", 1)
@@ -50,6 +53,7 @@ def test_a_node_that_is_full_or_stale_prepares_fields_for_other_owners(start_clu
         assert replies == [b"OK", b"OK", 1, 0]
 
 
+@pytest.mark.slow
 def test_a_busy_node_keeps_the_state_that_forwarded_writes_rely_on(start_cluster):
     cluster = start_cluster("--busy-reply-threshold", "10", "--cluster-unsharded-databases", "no")
     client, admin = cluster.connect(0, ("HIMPORT", "PREPARE", "s", "former", "fields")), cluster.admins[0]
@@ -81,6 +85,7 @@ def test_a_transaction_may_use_a_fieldset_but_not_change_one(cluster, at):
     assert outcome.startswith("-EXECABORT")
 
 
+@pytest.mark.guarantee
 def test_a_transaction_across_shards_needs_only_the_permission_for_himport(start_cluster):
     cluster = start_cluster("--worker-threads", "2")
     for admin in cluster.admins:

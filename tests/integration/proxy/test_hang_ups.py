@@ -9,6 +9,8 @@ import pytest
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 WRITES = {
     "plain": lambda key: [("SET", key, 1)],
     "transaction": lambda key: [("MULTI",), ("SET", key, 1), ("EXEC",)],

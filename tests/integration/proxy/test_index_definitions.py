@@ -10,6 +10,8 @@ from programs import program
 from shoal.testing import Cluster, Error
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 CREATE = ("FT.CREATE", "i", "PREFIX", 1, "{", "SCHEMA", "t", "TEXT")
 KEYS = [b"{a}", b"{b}", b"{c}"]
 MODULE_MESSAGES = 9
@@ -116,6 +118,7 @@ def test_one_of_concurrent_creations_succeeds_and_all_added_fields_stay(cluster)
         assert sorted(added) == [b"added0", b"added1", b"added2"]
 
 
+@pytest.mark.slow
 def test_a_node_that_is_behind_catches_up_for_a_query(start_cluster):
     cluster = start_cluster()
     fill(cluster.connect(0))
@@ -130,8 +133,9 @@ def test_a_node_that_is_behind_catches_up_for_a_query(start_cluster):
         assert first.ask("FT.DROPINDEX", "i") == b"OK"
 
 
+@pytest.mark.guarantee
 def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster):
-    cluster = start_cluster("--appendonly", "yes", "--appendfsync", "no", *SOON_BACK)  # postpones no write
+    cluster = start_cluster(*SOON_BACK)
     first = cluster.admins[0]
     fill(cluster.connect(0))
     assert first.ask("FT.CREATE", "old", "SCHEMA", "t", "TEXT") == b"OK"
@@ -146,12 +150,13 @@ def test_a_node_that_was_down_learns_of_a_creation_and_of_a_drop(start_cluster):
     wait_until(lambda: {*map(cluster.admins[3].info("persistence").get, fields)} == {"0"}, "it has an AOF")
     for number in range(4):
         cluster.nodes[number].kill()
-    for number in (2, 3):  # neither has taken the commands
+    for number in (2, 3):  # neither has taken the commands, and neither can serve alone
         restart(cluster, number)
-        assert at_once(cluster.admins[number], "FT._LIST") == [b"i"]
+        assert cluster.admins[number].info("search")["search_number_of_indexes"] == "1"
         cluster.nodes[number].kill()
 
 
+@pytest.mark.slow
 def test_a_promoted_replica_has_the_index(start_cluster):
     cluster = start_cluster("--cluster-replica-no-failover", "yes")
     fill(cluster.connect(0))
@@ -163,6 +168,7 @@ def test_a_promoted_replica_has_the_index(start_cluster):
     assert at_once(cluster.admins[2], "FT._LIST") == []
 
 
+@pytest.mark.slow
 def test_a_node_without_slots_neither_drops_nor_brings_back_an_index(pair):
     first, second = pair.nodes
 
@@ -184,6 +190,7 @@ def test_a_node_without_slots_neither_drops_nor_brings_back_an_index(pair):
     assert second.call("FT._LIST") == [b"i"]
 
 
+@pytest.mark.guarantee
 def test_permissions(start_cluster):
     cluster = start_cluster()
     fill(cluster.connect(0))
@@ -203,6 +210,8 @@ def test_permissions(start_cluster):
     assert owner.pipeline(("DBSIZE",), ("FT.DROPINDEX", "i", "DD"), ("DBSIZE",)) == [3, b"OK", 0]
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("peer", ["redis-8/redis-server", "valkey-9/valkey-server"])
 def test_a_replica_of_another_server_is_sent_nothing_that_it_lacks(pair, peer):
     first = pair.nodes[0]
@@ -233,6 +242,8 @@ def test_definitions_stay_until_every_shard_is_flushed(cluster, flush):
         assert replies == [b"OK", b"OK", "-No such index i", []]
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode  # a durable node finds the definitions in its AOF
 def test_the_flush_of_a_primary_that_has_yet_to_learn_the_definitions_counts(start_cluster):
     cluster = start_cluster(*SOON_BACK)
     client = cluster.connect(0)
@@ -248,6 +259,7 @@ def test_the_flush_of_a_primary_that_has_yet_to_learn_the_definitions_counts(sta
     wait_until(lambda: client.ask("FT._LIST") == [], "the index is removed")
 
 
+@pytest.mark.slow
 def test_documents_are_deleted_in_batches_while_a_slot_moves(start_cluster):
     cluster = start_cluster("--search-max-query-memory", "1mb")
     client, source, target = cluster.connect(3), cluster.admins[1], cluster.admins[2]

@@ -5,7 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from gossip.slots import key_slot
+from seeded import slow_after
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 SLOT = key_slot(b"c")
 KEYS = sorted([b"a", b"b", *[b"{c}%d" % number for number in range(40)]])
@@ -40,7 +43,7 @@ def move_atomically(cluster, source, target):
     cluster.move(b"c", source, target)
 
 
-@pytest.mark.parametrize("move", [move_atomically, move_by_key])
+@pytest.mark.parametrize("move", slow_after(1, [move_atomically, move_by_key]))
 def test_each_key_counts_once_while_its_slot_moves(cluster, move):
     client = filled(cluster, 0)
     with ThreadPoolExecutor() as pool:

@@ -8,8 +8,11 @@ from redis import Redis
 from redis.cluster import RedisCluster
 
 from gossip.slots import key_slot
+from seeded import slow_after
 from shoal.testing import Cluster
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 SLOT = key_slot(b"c")
 KEYS = sorted(b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(4))
@@ -52,6 +55,7 @@ def test_a_query_is_refused_where_it_cannot_wait(cluster):
     assert "cannot run in a transaction" in client.ask("EVAL", "return redis.call('TS.QUERYINDEX', 'a=b')", 0)
 
 
+@pytest.mark.guarantee
 def test_each_shard_applies_the_permissions_of_the_user(cluster):
     fill(cluster.connect(0))
     for admin in cluster.admins:
@@ -84,6 +88,7 @@ def assert_rule_works(client) -> None:
     assert client.ask("TS.GET", "{c}1") == [100, b"7"]
 
 
+@pytest.mark.slow
 def test_each_series_appears_once_while_slots_move(start_cluster):
     cluster, stop = start_cluster(), threading.Event()
     writer, source, target = cluster.connect(0), cluster.admins[1], cluster.admins[2]
@@ -126,6 +131,7 @@ def test_each_series_appears_once_while_slots_move(start_cluster):
     assert_rule_works(writer)
 
 
+@pytest.mark.slow
 def test_a_missing_shard_is_an_error_until_its_replica_takes_over(start_cluster):
     cluster = start_cluster("--cluster-require-full-coverage", "no", "--cluster-replica-no-failover", "yes")
     writer, client = cluster.connect(1), cluster.direct(0)
@@ -171,7 +177,7 @@ def use_redis_py(client) -> None:
     assert series.delete("{c}t", 0, 10) == 1
 
 
-@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("protocol", slow_after(1, [2, 3]))
 def test_redis_py_works_on_one_node_and_on_a_cluster_without_proxy_ports(ready_node, protocol):
     options = {"host": "127.0.0.1", "protocol": protocol, "decode_responses": True}
     with Redis(port=ready_node().port, **options) as single:

@@ -10,6 +10,7 @@ import pytest
 from ctl.changes.execute.journal import lock
 from gossip.slots import SLOT_COUNT, key_slot
 from programs import program
+from seeded import slow_after
 from shoal.testing import Error
 from waiting import TIMEOUT_S, wait_until
 
@@ -61,6 +62,7 @@ def running(command, home):
             process.kill()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "tool", [ctl_reshard, pytest.param(redis_cli_reshard, marks=pytest.mark.needs("redis-cli"))]
 )
@@ -97,7 +99,7 @@ def test_a_shard_with_a_needed_mark_neither_reports_its_last_slots_empty_nor_lea
     wait_until(lambda: admin.ask(*listing) == [])
 
 
-@pytest.mark.parametrize("follows", [True, False], ids=["for another", "for none"])
+@pytest.mark.parametrize("follows", slow_after(1, [True, False]), ids=["for another", "for none"])
 def test_replicas_that_leave_their_shards_take_no_part_and_no_mark_along(transfer, follows):
     holders = {transfer.first: "prepared_transactions", transfer.last_replica: "remembered_transactions"}
     for node, name in holders.items():

@@ -8,6 +8,8 @@ from waiting import wait_until
 
 from .conftest import PATIENCE
 
+pytestmark = pytest.mark.costly
+
 LEAVING = pytest.mark.parametrize("order", [("CLUSTER", "RESET"), ("SHUTDOWN", "NOSAVE")], ids=" ".join)
 
 

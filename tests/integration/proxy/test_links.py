@@ -7,6 +7,8 @@ import pytest
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 MB = 1 << 20
 LONG = bytes(range(256)) * (MB // 256)
 LONG_REPLY = b"$%d\r\n%b\r\n" % (MB, LONG)

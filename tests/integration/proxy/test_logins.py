@@ -99,6 +99,7 @@ def test_a_challenge_alone_grants_nothing():
             assert replies.readline().startswith(b"-NOAUTH")
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("peer", ["redis-server", "valkey-9/valkey-server"])
 def test_another_server_gets_a_connection_with_the_password(free_port, peer):
     port, value = free_port(), bytes(1 << 20)

@@ -10,6 +10,8 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 def until_marker(subscriber, publisher) -> list:
     """The messages before one that is published now."""
@@ -115,6 +117,7 @@ def test_no_message_is_lost_in_a_planned_failover_or_an_atomic_move(start_cluste
         subscribers[0].receive()
 
 
+@pytest.mark.cache_mode
 def test_subscriptions_follow_a_failover_to_another_server_and_back(free_port):
     port, config = free_port(), {"notify-keyspace-events": "El", "cluster-node-timeout": 15_000}
     with (

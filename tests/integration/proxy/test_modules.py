@@ -2,10 +2,14 @@
 
 from contextlib import contextmanager
 
+import pytest
+
 from gossip.slots import key_slot
 from waiting import wait_until
 
 from .conftest import PATIENCE
+
+pytestmark = pytest.mark.costly
 
 MODULE = """
 from node.modules.api import OK, RW, WRITE, Commands, Route, bulk, command, counted_keys, key, number

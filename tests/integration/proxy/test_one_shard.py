@@ -11,8 +11,11 @@ import pytest
 from connections import RawClient, raw_client
 from gossip.slots import key_slot
 from programs import program
+from seeded import slow_after
 from shoal.testing import Cluster, Node, Server
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 MODULE = """
 from node.modules.api import READONLY, command
@@ -146,7 +149,7 @@ def single(module: Path) -> Iterator[Node]:
         yield node
 
 
-@pytest.fixture(scope="module", params=[1, 3], ids=["one thread", "workers"])
+@pytest.fixture(scope="module", params=slow_after(1, [1, 3]), ids=["one thread", "workers"])
 def shared(request: pytest.FixtureRequest, free_port: Callable[[], int], module: Path) -> Iterator[Shard]:
     with running(free_port, loadmodule=module, **{"worker-threads": request.param}) as shard:
         yield shard
@@ -159,10 +162,7 @@ def shard(shared: Shard) -> Shard:
     return shared
 
 
-PORTS = pytest.mark.parametrize("port", ["own port", "primary's proxy", "replica's proxy"])
-
-
-@PORTS
+@pytest.mark.parametrize("port", ["own port", "primary's proxy", "replica's proxy"])
 def test_replies_and_data_are_those_of_a_single_server(shard: Shard, single: Node, port: str) -> None:
     for name, lines in SPANNING.items():
         lines = ("FLUSHALL", *FILL, *lines)
@@ -181,7 +181,7 @@ def test_a_replicas_own_port_redirects_and_counts_its_own_keys(shard: Shard) -> 
     assert ask(client, "DBSIZE", "READONLY", "MGET a b", "RENAME a b") == [8, b"OK", [b"1", b"2"], moved]
 
 
-@PORTS
+@pytest.mark.parametrize("port", slow_after(1, ["replica's proxy", "primary's proxy", "own port"]))
 def test_the_counter_rises_exactly_for_what_is_refused_without_the_directive(shard: Shard, port: str) -> None:
     harmless = [("GET a",), ("MGET a b",), ("DEL a b",), ("DBSIZE",), ("RENAME a {a}2",), ("SORT s1",)]
     transactions = [("MULTI", "GET a", "GET b", "EXEC"), ("MULTI", "DBSIZE", "EXEC"), ("WATCH a b",)]
@@ -243,7 +243,7 @@ def test_a_move_that_waits_from_before_is_refused_once_it_is_off(shard: Shard) -
 
 
 def test_no_slot_leaves_until_it_is_off_and_the_aof_keeps_everything(free_port: Callable[[], int]) -> None:
-    with running(free_port, appendonly="yes") as shard:
+    with running(free_port) as shard:
         cluster, primary = shard.cluster, shard.primary
         other = cluster.join(cluster.start_node())
         assert ask(shard.proxy(shard.replica), "SET a 1", "FLUSHALL", "DBSIZE") == [b"OK", b"OK", 0]
@@ -275,6 +275,7 @@ def test_no_slot_leaves_until_it_is_off_and_the_aof_keeps_everything(free_port: 
         assert "2 primaries own slots" in ask(client, "CONFIG SET cluster-one-shard yes")[0]
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("server", ["redis-8/redis-server", "valkey-9/valkey-server", "redis-server"])
 def test_other_servers_replicate_it(server: str) -> None:
     own = [{"cluster-one-shard": "yes"}, {}]
@@ -298,7 +299,7 @@ def contents(server: Server) -> dict[bytes, Any]:
 
 @pytest.mark.parametrize("port", ["primary's proxy", "replica's proxy"])
 def test_the_primary_saves_for_a_proxy_port(free_port: Callable[[], int], port: str) -> None:
-    with running(free_port, appendonly="yes") as shard, closing(shard.connect(port)) as client:
+    with running(free_port) as shard, closing(shard.connect(port)) as client:
         dump = shard.primary.directory / "dump.rdb"
 
         def is_idle() -> bool:

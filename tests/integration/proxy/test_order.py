@@ -7,6 +7,7 @@ from threading import Event
 
 import pytest
 
+from seeded import slow_after
 from waiting import wait_until
 
 from .test_transactions import KEYS, calls
@@ -96,6 +97,8 @@ def test_a_blocked_client_is_served_in_the_middle_of_a_batch(cluster):
     assert waiter.next() == [b"b", b"job"]
 
 
+@pytest.mark.costly
+@pytest.mark.cache_mode
 def test_a_full_cache_evicts_from_the_slots_of_a_batch(start_cluster):
     cluster = start_cluster("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
     requests = [("SET", f"{{{key}}}{number}", "v" * 20_000) for number in range(600) for key in KEYS]
@@ -103,6 +106,7 @@ def test_a_full_cache_evicts_from_the_slots_of_a_batch(start_cluster):
     assert int(cluster.admins[0].info("stats")["evicted_keys"]) > 0
 
 
+@pytest.mark.slow
 def test_a_worker_that_does_not_read_keeps_no_queue_reserved(start_cluster):
     cluster = start_cluster("--cluster-node-timeout", "600000", "--maxmemory-clients", "2mb")
     owner, jobs = cluster.admins[0], [b"%02d" % number * 100_000 for number in range(20)]
@@ -157,7 +161,7 @@ def watch_counters(cluster, disturb):
             task.result()
 
 
-@pytest.mark.parametrize("workers", ["1", "3"])
+@pytest.mark.parametrize("workers", slow_after(1, ["1", "3"]))
 def test_the_order_holds_through_stalls_moves_and_a_failover(start_cluster, workers):
     cluster = start_cluster("--worker-threads", workers, "--enable-debug-command", "yes")
 

@@ -1,10 +1,15 @@
 """Logs and MONITOR show the real client of a forwarded request."""
 
+import pytest
+
+pytestmark = pytest.mark.costly
+
 
 def address_of(client):
     return b"%b:%d" % (client.socket.getsockname()[0].encode(), client.socket.getsockname()[1])
 
 
+@pytest.mark.slow
 def test_the_logs_follow_the_clients_name(start_cluster):
     cluster = start_cluster("--slowlog-log-slower-than", "0", "--commandlog-request-larger-than", "0")
     client = cluster.connect(0)

@@ -13,6 +13,7 @@ STALL_S = 7
 """By then the kernel has not probed a closed window for longer than a dark machine takes to be found."""
 
 
+@pytest.mark.slow
 def test_writes_wait_for_an_owner_that_neither_reads_nor_accepts(start_cluster):
     cluster = start_cluster("--tcp-backlog", "4")
     clients = [cluster.connect(0, ("SET", "c", "")) for _ in range(40)]

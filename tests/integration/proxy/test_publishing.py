@@ -6,6 +6,8 @@ import pytest
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 SCRIPT = "redis.call('PUBLISH', ARGV[1], ARGV[2]) return 'done'"
 COUNTING = "return 10 * redis.call('PUBLISH', ARGV[1], 'text')"
 _numbers = count()

@@ -7,6 +7,8 @@ from programs import program
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 CHANNEL = b"__redis__:invalidate"
 KEYS = [b"a", b"b", b"c"]
 NO_TARGET = "-ERR The client ID you want redirect to does not exist"
@@ -162,6 +164,7 @@ def test_both_ends_notice_a_lost_link_to_the_target(cluster):
     assert reader.socket.recv(1) == b""
 
 
+@pytest.mark.slow
 def test_the_survivor_notices_that_the_other_node_has_died_or_is_cut_off(start_cluster):
     cluster = start_cluster()
     survivor, victim = Target(cluster.connect(0)), Target(cluster.connect(3))
@@ -178,6 +181,7 @@ def test_the_survivor_notices_that_the_other_node_has_died_or_is_cut_off(start_c
     assert cut_off.socket.recv(1) == b""
 
 
+@pytest.mark.cache_mode
 def test_a_redis_primary_serves_only_resp3_and_says_so(free_port):
     port = free_port()
     config = {"cluster-node-timeout": 15_000}
@@ -207,6 +211,7 @@ def test_a_client_that_has_gone_is_no_longer_tracked(cluster):
     wait_until(lambda: cluster.admins[0].info("clients")["tracking_clients"] == "0")
 
 
+@pytest.mark.slow
 def test_the_target_is_told_if_the_tracking_clients_node_hangs(start_cluster):
     cluster = start_cluster()
     target = Target(cluster.connect(2))

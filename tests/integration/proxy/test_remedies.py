@@ -7,6 +7,8 @@ import redis
 
 from shoal import testing
 
+pytestmark = pytest.mark.costly
+
 ANY_KEYS = "(SELECT 1, with cluster-unsharded-databases yes) or a cluster made with --one-shard."
 NO_CLUSTER = "EVAL '#!lua flags=no-cluster\nreturn 1' 0"
 

@@ -6,6 +6,8 @@ from gossip.slots import key_slot
 from shoal import testing
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 RENAMED = (
     *("ASKING", "CLUSTERSCAN", "DBSIZE", "DEL", "EXEC", "FT.SEARCH", "HELLO", "MULTI", "PSUBSCRIBE"),
     *("SELECT", "SSUBSCRIBE", "UNWATCH"),
@@ -45,6 +47,7 @@ def test_links_use_the_new_names(start_cluster):
     assert client.ask("INCR", "{c}new") == 1
 
 
+@pytest.mark.slow
 def test_a_disabled_command_is_named_in_the_error(start_cluster):
     disabled = [f'{name} ""' for name in ("CLUSTERSCAN", "DBSIZE", "DEL", "UNLINK", "UNWATCH")]
     cluster = start_cluster("--rename-command", disabled)

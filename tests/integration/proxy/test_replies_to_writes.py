@@ -7,6 +7,8 @@ import pytest
 from address_space import room_of
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 MB = 1 << 20
 JOB = b"j" * 15_000
 SHARE = 600  # of one worker; the kernel buffers up to half of it
@@ -37,6 +39,7 @@ def wait_for_reply(worker) -> None:
     assert worker.socket.recv(1, socket.MSG_PEEK)
 
 
+@pytest.mark.slow
 def test_slow_workers_get_all_jobs(start_cluster):
     cluster = start_cluster()
     workers = [cluster.connect(0) for _ in range(4)]
@@ -72,6 +75,7 @@ def test_nothing_interrupts_a_reply_but_the_loss_of_its_link(start_cluster):
         worker.next()
 
 
+@pytest.mark.slow
 def test_forwarded_writes_pause_while_unread_jobs_leave_no_memory(start_cluster):
     cluster = start_cluster()
     other, *workers = [cluster.connect(0, ("SET", "{c}", 0), ("DEL", "{a}")) for _ in range(13)]

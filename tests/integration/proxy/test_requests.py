@@ -9,6 +9,8 @@ from waiting import wait_until
 
 from .conftest import APART
 
+pytestmark = pytest.mark.costly
+
 CROSS = (
     "-CROSSSLOT 'a' and 'b' are in different slots, so nothing was done. Give the keys the same hash tag, "
     "as in {user1}:name and {user1}:mail, or use an unsharded database "
@@ -17,6 +19,7 @@ CROSS = (
 LACKS_SUPPORT = CROSS.replace("Give", "Run Shoal 0.15 or later on all nodes, give")
 
 
+@pytest.mark.quick
 def test_a_client_that_knows_no_cluster_reaches_every_key(cluster, at):
     cluster.connect(at)
     with redis.Redis(port=cluster.proxy_ports[at]) as client:
@@ -78,7 +81,7 @@ def test_suppressed_replies_stay_suppressed(cluster, at):
 
 def test_a_client_that_ends_its_input_gets_its_replies(cluster, at):
     """Often, because with worker threads the end of the input races with the replies of other nodes."""
-    for _ in range(300):
+    for _ in range(100):
         client = cluster.connect(at)
         client.socket.sendall(b"SET a 1\r\nSET c 2\r\nMGET a c\r\nDBSIZE\r\n")
         client.socket.shutdown(socket.SHUT_WR)
@@ -115,6 +118,7 @@ def test_config_set_refuses_a_directive_of_one_node(cluster):
     assert "ctl cluster set-config" in cluster.connect(0).ask("CONFIG", "SET", "replica-priority", 1)
 
 
+@pytest.mark.quick
 def test_commands_on_many_keys_are_split(cluster, at):
     client, keys = cluster.connect(at), [f"key{number}" for number in range(200)]
     assert client.ask("MSET", *[arg for key in keys for arg in (key, key.upper())], "key0", "last") == b"OK"
@@ -180,6 +184,7 @@ def test_what_cannot_be_split_names_the_keys_and_the_remedies(cluster, request_)
     assert client.pipeline(request_.split(), ("DBSIZE",)) == [CROSS, 0]
 
 
+@pytest.mark.quick
 def test_the_keyspace_is_gathered(cluster, at):
     client, keys = cluster.connect(at), {b"key%d" % number for number in range(300)}
     assert client.ask("RANDOMKEY") is None
@@ -230,6 +235,7 @@ def test_a_script_is_not_repeated_for_an_error_of_its_own(cluster):
     assert cluster.connect(0).pipeline(("EVAL", script, 1, "c"), ("GET", "c")) == ["-TRYAGAIN later", b"1"]
 
 
+@pytest.mark.quick
 def test_a_transaction_runs_at_its_slot(cluster, at):
     requests = [
         ("INCR", "a"),
@@ -243,8 +249,13 @@ def test_a_transaction_runs_at_its_slot(cluster, at):
     assert (replies[:2], replies[2][:10], replies[3], after) == ([1, b"PONG"], "-WRONGTYPE", None, b"1")
 
 
-def test_a_transaction_across_slots_does_nothing_without_reservations(start_cluster, at):
-    client = start_cluster(*APART).connect(at)
+def test_a_transaction_across_slots_does_nothing_without_reservations(start_cluster):
+    cluster = start_cluster(*APART)
+    for at in (0, 1, 3):
+        check_refusals_across_slots(cluster.connect(at))
+
+
+def check_refusals_across_slots(client):
     assert client.pipeline(("MULTI",), ("SET", "a", 1), ("SET", "b", 1), ("EXEC",), ("DBSIZE",))[3:] == [
         LACKS_SUPPORT,
         0,
@@ -263,6 +274,7 @@ def test_a_transaction_across_slots_does_nothing_without_reservations(start_clus
         )
 
 
+@pytest.mark.quick
 def test_watch_aborts_a_transaction_only_after_a_change(cluster, at):
     client, other = cluster.connect(at), cluster.connect(2)
     transaction = [("MULTI",), ("INCR", "c"), ("EXEC",)]

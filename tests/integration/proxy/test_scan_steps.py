@@ -5,6 +5,8 @@ import redis
 
 from shoal import testing
 
+pytestmark = pytest.mark.costly
+
 
 def fill(client, count):
     client.ask("MSET", *[arg for number in range(count) for arg in (number, 1)])
@@ -44,6 +46,7 @@ def test_keys_that_a_filter_drops_use_up_count(cluster, option):
     assert (cursor != b"0", keys, steps) == (True, [], 1)
 
 
+@pytest.mark.slow
 def test_scattered_slots_take_several_calls():
     with testing.Cluster(shards=2, replicas=0, proxy=True) as scattered:
         scattered.reshard(range(1, 41, 2), to=scattered.primary_of("a"))

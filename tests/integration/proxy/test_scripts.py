@@ -12,6 +12,8 @@ from waiting import wait_until
 
 from .conftest import CONFIG, PATIENCE
 
+pytestmark = pytest.mark.costly
+
 NUMBERS = count()
 CALL = "return redis.call(unpack(ARGV))"
 LIBRARY = """#!lua name=lib
@@ -100,10 +102,10 @@ def test_a_flood_of_scripts_evicts_none_that_is_in_use(cluster):
     assert client.ask("EVALSHA", loaded, 1, "a") == 1
 
 
+@pytest.mark.cache_mode  # no node has files
 def test_scripts_and_functions_outlive_every_node():
     text, sha = new_script()
-    config = {"appendonly": "no", "save": ""}
-    with testing.Cluster(shards=3, replicas=0, proxy=True, config=config) as setup:
+    with testing.Cluster(shards=3, replicas=0, proxy=True) as setup:
 
         def ask(*request):
             with redis.from_url(setup.proxy_url, socket_timeout=60) as client:
@@ -125,6 +127,7 @@ def test_scripts_and_functions_outlive_every_node():
         check()
 
 
+@pytest.mark.slow
 def test_a_script_outlives_the_only_node_that_ran_it(start_cluster):
     cluster, (text, sha) = start_cluster("--cluster-replica-no-failover", "yes"), new_script()
     assert cluster.connect(1).ask("EVAL", text, 1, "c") == 1
@@ -190,6 +193,7 @@ def test_a_script_reads_what_one_node_knows_in_full(cluster, at):
     assert cluster.connect(at).ask("EVAL", CALL, 0, "FT._LIST") == []
 
 
+@pytest.mark.slow
 def test_info_in_a_script_describes_the_cluster(start_cluster):
     cluster = start_cluster(*PATIENCE)
     client = cluster.connect(0, *[("SET", key, 1) for key in "abc"], LOAD)
@@ -224,6 +228,7 @@ def check_info_in_a_transaction_across_shards(client):
     assert all(b"used_memory:" in reply for reply in replies[3:]), replies
 
 
+@pytest.mark.slow
 def test_info_in_a_script_at_a_node_without_a_proxy_port(free_port):
     port = free_port()
     config, own = {"loadmodule": PATIENCE[1]}, [{"cluster-proxy-port": port}, {}, {}]
@@ -258,6 +263,7 @@ def test_a_script_is_killed_from_any_node(impatient, at, runner_at):
     assert killer.ask("SCRIPT", "KILL").startswith("-NOTBUSY")
 
 
+@pytest.mark.slow
 def test_a_new_client_sees_and_kills_a_function(start_cluster):
     """Its node has no connection to the busy one yet."""
     cluster = start_cluster("--busy-reply-threshold", "10")

@@ -8,7 +8,10 @@ from contextlib import contextmanager
 import pytest
 
 from gossip.slots import key_slot
+from seeded import slow_after
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 SLOT = key_slot(b"c")
 KEYS = sorted(b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(4))
@@ -74,6 +77,7 @@ def test_each_document_counts_once_while_slots_move(start_cluster):
             assert_each_once(client)
 
 
+@pytest.mark.slow
 def test_an_outdated_copy_on_the_importing_node_is_not_found(start_cluster):
     cluster = start_cluster(*PATIENT)
     client, source, target = cluster.connect(0), cluster.admins[1], cluster.admins[2]
@@ -89,6 +93,7 @@ def test_an_outdated_copy_on_the_importing_node_is_not_found(start_cluster):
     assert client.ask(*SEARCH) == [len(KEYS) - 1, *KEYS[:-1]]
 
 
+@pytest.mark.slow
 def test_each_document_counts_once_during_failovers(start_cluster):
     cluster = start_cluster(*PATIENT, "--cluster-manual-failover-timeout", "60000")
     fill(cluster)
@@ -119,7 +124,7 @@ def blocked(client) -> int:
     return int(client.info("clients")["blocked_clients"])
 
 
-@pytest.mark.parametrize("where", ["single node", "own shard", "other shard"])
+@pytest.mark.parametrize("where", slow_after(1, ["single node", "own shard", "other shard"]))
 def test_a_slow_query_delays_nobody_else_and_times_out(start_cluster, start_single, where):
     if where == "single node":
         connect = start_single()
@@ -140,6 +145,7 @@ def test_a_slow_query_delays_nobody_else_and_times_out(start_cluster, start_sing
     assert other.ask(*SLOW, "TIMEOUT", 20, "SOMESHARDS")[1:] == []
 
 
+@pytest.mark.slow
 def test_a_failover_during_searches_of_a_vector_set_is_no_internal_error(start_cluster):
     no_election = "--cluster-node-timeout", "120000"  # the script is slow under the sanitizers
     cluster = start_cluster(*PATIENT, *no_election, "--cluster-manual-failover-timeout", "60000")

@@ -12,6 +12,8 @@ from redis.commands.search.query import Query
 from gossip.slots import key_slot
 from node.search.query.options import SCORERS
 
+pytestmark = pytest.mark.costly
+
 SCHEMA = "SCHEMA t TEXT u TEXT WEIGHT 0.3 n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 WORDS = ("run", "runs", "running", "red", "read", "wine", "green", "ruby")
 TEXTS = (
@@ -100,6 +102,7 @@ def test_the_client_reads_a_profile(cluster, protocol):
             assert "INTERSECT" in str((reply[1] if isinstance(reply, tuple) else reply).info)
 
 
+@pytest.mark.slow
 def test_large_parts_and_replies_evict_nothing(cluster):
     client, text = cluster.connect(0), "x" * 2000
     client.pipeline(

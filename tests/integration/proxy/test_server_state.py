@@ -9,6 +9,8 @@ from waiting import wait_until
 
 from .conftest import PATIENCE, running
 
+pytestmark = pytest.mark.costly
+
 EVENTS = "notify-keyspace-events"
 
 
@@ -201,6 +203,7 @@ def test_config_get_agrees_with_info(cluster, at):
     assert (config[b"cluster-enabled"], config[b"replicaof"], config[b"databases"]) == (b"no", b"", b"4")
 
 
+@pytest.mark.slow
 def test_the_state_outlives_a_node(start_cluster):
     cluster = start_cluster()
     replica, other = cluster.nodes[3], cluster.connect(0)

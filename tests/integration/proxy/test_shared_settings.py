@@ -114,6 +114,7 @@ def test_a_node_that_cannot_apply_or_save_a_change_is_named(cluster):
     assert values(cluster.nodes, "hz") == {b"12"}
 
 
+@pytest.mark.slow
 def test_the_clusters_value_holds_until_the_nodes_own_files_change_it(tmp_path):
     (users := tmp_path / "users.acl").write_text("user gone on nopass\nuser kept on nopass\n")
     (included := tmp_path / "included.conf").write_text("timeout 100\n")
@@ -163,6 +164,7 @@ def test_a_new_node_has_the_users_when_its_proxy_port_opens(new_cluster, free_po
         assert client.pipeline(("AUTH", "app", "p"), ("SET", "a", 1)) == [b"OK"] * 2
 
 
+@pytest.mark.cache_mode  # it turns the AOF on
 def test_a_directive_that_waits_for_the_load_is_applied_after_it(new_cluster):
     cluster = new_cluster(1, replicas=1)
     primary, replica = cluster.nodes
@@ -214,6 +216,7 @@ def test_a_node_that_was_cut_off_disconnects_a_deleted_user_once_it_learns(new_c
     assert first.call("ACL", "USERS") == second.call("ACL", "USERS") == [b"default"]
 
 
+@pytest.mark.cache_mode
 def test_with_another_server_only_keyspace_events_are_set(new_cluster, free_port):
     cluster = new_cluster(1, node_config=[{"cluster-proxy-port": (port := free_port())}])
     other = cluster.join(cluster.start_node(server=server_program("valkey-9/valkey-server")))

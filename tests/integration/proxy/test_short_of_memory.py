@@ -10,6 +10,8 @@ from waiting import wait_until
 
 from .conftest import APART
 
+pytestmark = pytest.mark.costly
+
 MB = 1 << 20
 VALUE = b"x" * 10_000
 KEYS = [b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(25)]
@@ -41,6 +43,7 @@ def test_popped_jobs_reach_their_workers_while_memory_is_short(start_cluster):
         wait_until(lambda: cluster.admins[0].info("stats")["evicted_clients"] == "1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("requests", "isolated"),
     [
@@ -67,6 +70,7 @@ def test_many_clients_gather_from_all_shards(start_cluster, requests, isolated):
     assert len(admin.pipeline(*requests)[-1]) == len(whole)
 
 
+@pytest.mark.slow
 def test_transactions_that_share_no_slots_run_at_once(start_cluster):
     cluster = start_cluster()
     admin, clients = cluster.connect(0), connect_many(cluster, 350)
@@ -83,6 +87,7 @@ def test_transactions_that_share_no_slots_run_at_once(start_cluster):
     assert all(reply == [1, [VALUE] * 15] for reply in replies)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "request_",
     [("GET", "{a}"), ("EVAL", "return redis.call('GET', KEYS[1])", 1, "{a}")],
@@ -106,6 +111,7 @@ def test_pipelines_of_short_replies_that_are_read_late(start_cluster, request_):
         assert admin.ask(*request_) == VALUE
 
 
+@pytest.mark.slow
 def test_the_waiting_requests_of_many_pipelines(start_cluster):
     cluster, count = start_cluster(), 3000
     admin, clients = cluster.connect(0, ("SET", "{a}", VALUE[:400])), connect_many(cluster, 200)

@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from seeded import slow_after
 from waiting import wait_until
 
 from .conftest import APART
@@ -15,7 +16,7 @@ def wait_for_blocked(admin, count):
     wait_until(lambda: admin.info("clients")["blocked_clients"] == str(count))
 
 
-@pytest.mark.parametrize("transactions", ["yes", "no"])
+@pytest.mark.parametrize("transactions", slow_after(1, ["yes", "no"]))
 def test_a_flush_keeps_a_later_transaction_whole_although_one_of_its_keys_moves(start_cluster, transactions):
     cluster = start_cluster(*ON, *APART if transactions == "no" else ())
     client, writer, (slow, source, target, _) = cluster.connect(3), cluster.connect(1), cluster.admins
@@ -32,6 +33,7 @@ def test_a_flush_keeps_a_later_transaction_whole_although_one_of_its_keys_moves(
     assert client.ask("DBSIZE") == 2
 
 
+@pytest.mark.slow
 def test_keys_sees_one_state_of_an_importing_node(start_cluster):
     cluster = start_cluster(*ON)
     client, writer = cluster.connect(0, ("SET", "{a}0", 1)), cluster.direct(2)
@@ -70,6 +72,7 @@ def test_a_fence_waits_for_keys_in_flight_and_then_lets_none_pass(start_cluster,
     assert leaving.next() == arriving.next() == b"OK"
 
 
+@pytest.mark.slow
 def test_a_flush_whose_fence_has_expired_is_not_repeated_after_the_timeout(start_cluster):
     cluster = start_cluster(*ON)
     client, slow = cluster.connect(3, ("DBSIZE",)), cluster.admins[0]
@@ -84,6 +87,7 @@ def test_a_flush_whose_fence_has_expired_is_not_repeated_after_the_timeout(start
     assert calls(slow, "flushall") == 1
 
 
+@pytest.mark.slow
 def test_a_key_may_arrive_until_all_nodes_are_fenced(start_cluster):
     """Its MIGRATE may hold up a transaction that a later fence waits for."""
     cluster = start_cluster(*ON, "--cluster-node-timeout", "600000")
@@ -99,6 +103,7 @@ def test_a_key_may_arrive_until_all_nodes_are_fenced(start_cluster):
     assert calls(admin, "keys") == 2
 
 
+@pytest.mark.slow
 def test_a_flush_reaches_the_keys_of_an_import_that_was_given_up(start_cluster):
     cluster = start_cluster(*ON)
     client, spare = cluster.connect(0, ("SET", "c", 1)), cluster.admins[3]
@@ -110,6 +115,7 @@ def test_a_flush_reaches_the_keys_of_an_import_that_was_given_up(start_cluster):
     assert spare.ask("DBSIZE") == 0
 
 
+@pytest.mark.slow
 def test_a_flush_waits_for_a_silent_spare_until_it_is_suspected(start_cluster):
     cluster = start_cluster(*ON)
     make_spare(cluster)

@@ -9,6 +9,8 @@ from gossip.slots import key_slot
 from node.commands import load_all
 from node.registry.spec import DECLARED, Route
 
+pytestmark = pytest.mark.costly
+
 load_all()
 KEYLESS = {spec.name.decode(): spec for spec in DECLARED if spec.handler and not spec.derived.has_keys}
 SHA = sha1(b"return 1").hexdigest()
@@ -96,7 +98,10 @@ def in_transaction(connection, request):
     return replies[0] if queued == b"QUEUED" and isinstance(replies, list) else queued
 
 
-@pytest.mark.parametrize(("node", "protocol", "run"), [(0, 2, alone), (3, 3, alone), (2, 2, in_transaction)])
+@pytest.mark.parametrize(
+    ("node", "protocol", "run"),
+    [(0, 2, alone), pytest.param(3, 3, alone, marks=pytest.mark.slow), (2, 2, in_transaction)],
+)
 def test_every_command_is_whole_or_refused(cluster, start_single, node, protocol, run):
     connect_single, wrong = start_single(), {}
     for client in (cluster.connect(node, ("FUNCTION", "FLUSH")), connect_single()):

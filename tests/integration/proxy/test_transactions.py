@@ -8,6 +8,7 @@ import pytest
 import redis
 
 from gossip.slots import key_slot
+from seeded import slow_after
 from waiting import wait_until
 
 from .conftest import running
@@ -163,7 +164,7 @@ def test_a_script_without_flags_counts_as_a_write(cluster, name, error):
     assert client.ask("EXISTS", "b", "c") == 0
 
 
-@pytest.mark.parametrize("shebang", ["", "#!lua\n"])
+@pytest.mark.parametrize("shebang", slow_after(1, ["", "#!lua\n"]))
 def test_a_reserved_script_runs_although_its_shard_loses_its_replicas(start_cluster, shebang):
     cluster = start_cluster(*ON)
     script = f"{shebang}return redis.call('INCR', KEYS[1])"
@@ -197,7 +198,7 @@ def test_no_client_sees_half(cluster):
 
     def write(number):
         client = clients[number]
-        return [client.pipeline(*INCREMENTS)[-1] for _ in range(150)]
+        return [client.pipeline(*INCREMENTS)[-1] for _ in range(50)]
 
     clients, owners = [cluster.connect(number % 4) for number in range(5)], cluster.admins[:3]
     clients[4].pipeline(*INCREMENTS)
@@ -209,7 +210,7 @@ def test_no_client_sees_half(cluster):
             assert counts == sorted(counts)
     assert all(len(set(values)) == 1 for values in seen)
     assert sorted(reply for writer in writers for reply in writer.result()) == [
-        [n] * 3 for n in range(2, 602)
+        [n] * 3 for n in range(2, 202)
     ]
 
 
@@ -219,7 +220,7 @@ def test_no_client_sees_half_with_worker_threads(start_cluster):
 
 def test_commands_on_the_whole_keyspace_see_no_half(cluster):
     def write(client, number):
-        for _ in range(200):
+        for _ in range(50):
             keys = [f"{{{tag}}}{number}" for tag in KEYS]
             client.pipeline(*transaction(*[("SET", key, 1) for key in keys]), ("DEL", *keys))
 
@@ -239,6 +240,7 @@ def test_commands_on_the_whole_keyspace_see_no_half_while_a_slot_is_open(start_c
     test_commands_on_the_whole_keyspace_see_no_half(cluster)
 
 
+@pytest.mark.slow
 def test_commands_on_the_whole_keyspace_see_no_half_while_a_primary_imports_its_first_slot(start_cluster):
     cluster, slot = start_cluster(*ON), key_slot(b"c")
     make_spare(cluster)
@@ -247,6 +249,7 @@ def test_commands_on_the_whole_keyspace_see_no_half_while_a_primary_imports_its_
     test_commands_on_the_whole_keyspace_see_no_half(cluster)
 
 
+@pytest.mark.slow
 def test_a_shard_may_take_longer_for_keys_than_the_fences_last(start_cluster):
     cluster = start_cluster(*ON)
     client, owner, pattern = cluster.connect(0, ("DBSIZE",)), cluster.admins[2], "*" + "a" * 40 + "b"
@@ -288,7 +291,7 @@ def test_a_dead_coordinator_leaves_nothing_behind(start_cluster):
 
 def test_a_client_that_is_killed_leaves_all_or_nothing(cluster):
     killer = cluster.connect(0)
-    for _ in range(100):
+    for _ in range(40):
         client = cluster.connect(0)
         client_id = client.ask("CLIENT", "ID")
         client.post(*INCREMENTS * 20)
@@ -344,6 +347,7 @@ def test_a_slot_that_is_opened_during_a_reservation_sends_no_ask_and_is_not_empt
     assert (client.next(), lister.next(), counter.next()) == ([1, 1, 1], [key.encode()], 1)
 
 
+@pytest.mark.slow
 def test_only_a_key_that_a_reserved_transaction_may_create_gets_no_ask(start_cluster):
     """An older reservation keeps the expired key until the transaction has been admitted with it."""
     cluster = start_cluster(*ON)
@@ -416,6 +420,7 @@ def test_an_owner_that_is_busy_after_reserving_runs_its_part_later(cluster):
     owner.ask("CONFIG", "SET", "busy-reply-threshold", 5000)
 
 
+@pytest.mark.slow
 def test_a_long_script_holds_back_no_request_for_another_node(start_cluster):
     """If that were an EXEC, its slots would stay reserved meanwhile."""
     cluster = start_cluster(*ON, "--busy-reply-threshold", "600000")

@@ -8,6 +8,8 @@ import redis
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # only a cache loses writes that it has acknowledged
+
 WRITES = [
     ["SET c 1"],
     ["MSET b 1 c 1"],
