@@ -43,7 +43,9 @@ class Server:
 
     def begin(self) -> None:
         """Starts the process, and waits until it answers and has loaded its data."""
-        known = ["--port", str(self.port), "--bind", "127.0.0.1", "--save", ""]
+        known = ["--port", str(self.port), "--bind", "127.0.0.1"]
+        if self.kind != "shoal":
+            known += ["--save", ""]  # this would make a node a cache
         known += ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", *self.arguments]
         with self.log.open("ab") as out:
             if self.kind == "shoal":

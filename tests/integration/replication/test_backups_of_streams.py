@@ -4,8 +4,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from shoal.testing import Cluster, Node
 from wire import Wire
+
+pytestmark = pytest.mark.costly
 
 ADD = ("XADD", "s", "IDMP", "producer", "first", "*", "a", 1)
 CONFIG = {"cluster-node-timeout": 15_000}

@@ -32,6 +32,7 @@ def test_a_replica_continues_from_its_file(lab: Any, kinds: str) -> None:
     assert (stats["sync_full"], stats["sync_partial_ok"]) == (1, 1)
 
 
+@pytest.mark.cache_mode  # it has no AOF
 @pytest.mark.parametrize("kinds", [*map(slow, KINDS[:2]), KINDS[2]])
 def test_a_primary_continues_from_its_file(lab: Any, kinds: str) -> None:
     """Its replica has not missed anything, and is spared a snapshot; the history has a new name."""
@@ -50,6 +51,7 @@ def test_a_primary_continues_from_its_file(lab: Any, kinds: str) -> None:
     lab.in_step(primary, replica)
 
 
+@pytest.mark.cache_mode  # it has no AOF
 @pytest.mark.slow
 def test_a_killed_replica_is_recreated(lab: Any) -> None:
     """Without a file it has nothing to go on from."""

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from connections import raw_client
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
@@ -41,6 +42,7 @@ def durable(new_cluster: NewCluster) -> NewCluster:
     return start
 
 
+@pytest.mark.cache_mode  # its only files are snapshots
 def test_a_restarted_primary_shows_nothing_of_its_old_files(durable: NewCluster) -> None:
     cluster = durable({"save": "", "key-load-delay": 100_000, "min-replicas-acknowledge-timeout": 100})
     primary = cluster.primary_of("b")
@@ -60,7 +62,7 @@ def test_a_restarted_primary_shows_nothing_of_its_old_files(durable: NewCluster)
 
 
 def test_a_replica_starts_as_one_although_its_primary_has_no_address(durable: NewCluster) -> None:
-    config = {"appendonly": "yes", "min-replicas-policy": "shrink", "cluster-replica-no-failover": "yes"}
+    config = {"min-replicas-policy": "shrink", "cluster-replica-no-failover": "yes"}
     cluster = durable(config)
     primary, [replica] = cluster.primary_of("b"), cluster.replicas_of("b")
     primary.call("SET", "b", 1)
@@ -96,7 +98,7 @@ def test_a_primary_that_changes_its_shard_in_a_script_answers_no_read(durable: N
         assert client.replies()[0].startswith(b"-TRYAGAIN")
 
 
-@pytest.mark.parametrize("has_replica", [True, False])
+@pytest.mark.parametrize("has_replica", slow_after(1, [False, True]))
 def test_a_debugged_script_waits_for_its_confirmation(durable: NewCluster, has_replica: bool) -> None:
     cluster = durable()
     primary = cluster.primary_of("b")
@@ -110,6 +112,7 @@ def test_a_debugged_script_waits_for_its_confirmation(durable: NewCluster, has_r
     assert ("OK" if has_replica else "UNCONFIRMED") in str(client.reply())
 
 
+@pytest.mark.slow
 def test_a_debugged_script_overwrites_no_write_of_another_primary(durable: NewCluster) -> None:
     cluster = durable()
     primary, [replica] = cluster.primary_of("b"), cluster.replicas_of("b")
@@ -125,6 +128,7 @@ def test_a_debugged_script_overwrites_no_write_of_another_primary(durable: NewCl
     assert primary.call("GET", "b") == b"first"
 
 
+@pytest.mark.cache_mode  # its only files are snapshots
 def test_no_save_replaces_the_only_copy_after_a_broken_sync(durable: NewCluster) -> None:
     cluster = durable({"repl-diskless-load": "flushdb", "save": "3600 1", "repl-backlog-size": 16384})
     primary, [replica] = cluster.primary_of("b"), cluster.replicas_of("b")
@@ -156,7 +160,7 @@ def test_a_replica_that_wins_during_a_script_serves_only_as_a_primary(durable: N
     assert (value, role.split()[2]) == (b"$-1\r\n", b"master")
 
 
-@pytest.mark.parametrize("is_promoted", [False, True])
+@pytest.mark.parametrize("is_promoted", slow_after(1, [False, True]))
 def test_a_primary_whose_save_has_failed_hands_over(new_cluster: NewCluster, is_promoted: bool) -> None:
     """A node that is promoted in this state first needs its replicas to connect."""
     cluster = new_cluster(1, CONFIG, replicas=2, voters=True)
@@ -191,6 +195,7 @@ def figure(node: Server, name: str) -> int:
     return int(node.call("INFO").partition(f"\n{name}:".encode())[2].split()[0])
 
 
+@pytest.mark.slow
 def test_a_successor_has_the_stream_that_its_sibling_lacks(three_copies: NewCluster) -> None:
     """That is more than repl-backlog-size, and than maxmemory has room for."""
     cluster = three_copies({"min-replicas-to-acknowledge": 2, "repl-backlog-size": 5_000_000})
@@ -226,6 +231,7 @@ def test_a_successor_has_the_stream_that_its_sibling_was_dropped_for(three_copie
     assert figure(ahead, "sync_full") == 0
 
 
+@pytest.mark.slow
 def test_a_replica_frees_the_stream_that_its_sibling_has(three_copies: NewCluster) -> None:
     cluster = three_copies({"min-replicas-to-acknowledge": 2, "repl-ping-replica-period": 1})
     cluster.primary_of("b").call("SET", "b", bytes(5_000_000))

@@ -9,8 +9,11 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from connections import wait_for_log
+from seeded import slow_after
 from shoal.testing import Cluster, Server
 from waiting import freeze, wait_until
+
+pytestmark = pytest.mark.cache_mode  # test_shard_record.py has the durable shards that lose their files
 
 DEADLINE_S = 30.0
 
@@ -138,6 +141,7 @@ def test_not_so_if_replicas_are_to_copy_the_loss(new_cluster: Callable[..., Clus
     assert "restarted without its data" not in again.log
 
 
+@pytest.mark.slow
 def test_a_restarted_replica_does_not_copy_another_node_at_its_primarys_address() -> None:
     """The primary's volume is lost while all nodes are stopped."""
     with Cluster(config={"save": "3600 1"}) as cluster:
@@ -192,7 +196,9 @@ def test_a_restarted_replica_replaces_a_primary_without_files(new_cluster, confi
     wait_until(lambda: linked(back) and back.dbsize() == 300, not_yet=redis.BusyLoadingError)
 
 
-@pytest.mark.parametrize("reason", ["flush before the restart", "flush after it", "no persistence"])
+@pytest.mark.parametrize(
+    "reason", slow_after(1, ["flush before the restart", "flush after it", "no persistence"])
+)
 def test_a_restarted_replica_copies_a_primary_that_is_meant_to_be_empty(new_cluster, reason: str) -> None:
     shards = Shards(new_cluster(3, {} if reason == "no persistence" else {"appendonly": "yes"}))
     shards.fill()

@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 import redis
 
+pytestmark = pytest.mark.cache_mode  # snapshots without an AOF
+
 KINDS = ["shoal→shoal", pytest.param("shoal→redis", marks=pytest.mark.slow)]
 REASON = "Replica was unable to write command to disk"
 

@@ -7,6 +7,8 @@ import pytest
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # a durable primary finds its data in its AOF
+
 # {a} is slot 15495, of the third primary
 FILL = [arg for n in range(300) for arg in (f"{{a}}{n}", "x")]
 

@@ -13,8 +13,11 @@ import redis
 from click.testing import CliRunner
 
 from ctl.cli import cli
+from seeded import slow_after
 from shoal.testing import Cluster, Server
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode  # a durable shard has a record instead: test_shard_record.py
 
 SNAPSHOTS = {"save": "3600 1"}
 AOF = {"appendonly": "yes", "save": ""}
@@ -99,7 +102,7 @@ def test_replicas_replace_primaries_that_restart_from_older_snapshots() -> None:
         assert not kept(cluster)
 
 
-@pytest.mark.parametrize("between", ["nothing", "a restart", "failovers"])
+@pytest.mark.parametrize("between", slow_after(1, ["nothing", "a restart", "failovers"]))
 def test_a_restarted_replica_with_a_later_snapshot_takes_over(between: str) -> None:
     with Cluster(shards=1, config=SNAPSHOTS) as cluster:
         primary, replica = cluster.nodes
@@ -150,6 +153,7 @@ def test_a_new_snapshot_of_old_data_does_not_win() -> None:
         assert count_keys_in(path, cluster) == 2_000
 
 
+@pytest.mark.slow
 def test_a_replica_keeps_its_files_if_a_sibling_has_won_with_older_ones() -> None:
     with Cluster(shards=1, replicas=2, config=SNAPSHOTS) as cluster:
         primary, early, late = cluster.nodes
@@ -167,6 +171,7 @@ def test_a_replica_keeps_its_files_if_a_sibling_has_won_with_older_ones() -> Non
         assert count_keys_in(path, cluster) == 300
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_the_newest_files_are_served_or_kept(seed: int) -> None:
     rng = random.Random(seed)
@@ -197,7 +202,7 @@ def test_the_newest_files_are_served_or_kept(seed: int) -> None:
         )
 
 
-@pytest.mark.parametrize("why", ["it is late", "it may not fail over"])
+@pytest.mark.parametrize("why", slow_after(1, ["it is late", "it may not fail over"]))
 def test_a_replica_that_cannot_take_over_keeps_its_data(why: str) -> None:
     with Cluster(shards=1, config=SNAPSHOTS) as cluster:
         write_around_a_snapshot(cluster)
@@ -219,7 +224,7 @@ def test_a_replica_that_cannot_take_over_keeps_its_data(why: str) -> None:
         assert count_keys_in(path, cluster) == 2_000
 
 
-@pytest.mark.parametrize("config", [SNAPSHOTS, AOF], ids=["RDB", "AOF"])
+@pytest.mark.parametrize("config", slow_after(1, [AOF, SNAPSHOTS]), ids=["AOF", "RDB"])
 def test_clean_restarts_and_crashes_of_a_replica_leave_no_trace(config: dict[str, str]) -> None:
     with Cluster(shards=1, config=config) as cluster:
         write(cluster, range(1_000))
@@ -286,7 +291,12 @@ def test_a_primary_that_returns_in_time_is_not_replaced_by_a_stale_replica() -> 
 
 @pytest.mark.parametrize(
     ("config", "end"),
-    [(AOF, Server.kill), (AOF, None), (SNAPSHOTS, shut_down), (SNAPSHOTS, None)],
+    [
+        (AOF, Server.kill),
+        pytest.param(AOF, None, marks=pytest.mark.slow),
+        pytest.param(SNAPSHOTS, shut_down, marks=pytest.mark.slow),
+        (SNAPSHOTS, None),
+    ],
     ids=["AOF, killed", "AOF, running", "RDB, stopped", "RDB, running"],
 )
 def test_a_replaced_primary_keeps_the_writes_that_its_successor_lacks(
@@ -311,6 +321,7 @@ def test_a_replaced_primary_keeps_the_writes_that_its_successor_lacks(
         assert check(replica)[1] == []
 
 
+@pytest.mark.slow
 def test_later_copies_spare_the_first_two() -> None:
     with Cluster(shards=1, config={**SNAPSHOTS, **DEBUG}) as cluster:
         write(cluster, range(10))
@@ -328,6 +339,7 @@ def test_later_copies_spare_the_first_two() -> None:
         assert (events, len(check(primary)[1])) == ([[b"0"], [b"1"], [b"3"]], 3)
 
 
+@pytest.mark.slow
 def test_a_sibling_that_was_ahead_of_the_winner_keeps_its_data() -> None:
     with Cluster(shards=1, replicas=2, config={**SNAPSHOTS, **DEBUG}) as cluster:
         write(cluster, range(10))
@@ -343,6 +355,7 @@ def test_a_sibling_that_was_ahead_of_the_winner_keeps_its_data() -> None:
         assert (path.parent, count_keys_in(path, cluster)) == (sibling.directory, 11)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("config", [SNAPSHOTS, AOF], ids=["RDB", "AOF"])
 def test_kills_of_idle_primaries_leave_no_trace(config: dict[str, str]) -> None:
     with Cluster(shards=1, replicas=2, voters=True, config=config) as cluster:
@@ -365,6 +378,7 @@ def test_kills_of_idle_primaries_leave_no_trace(config: dict[str, str]) -> None:
         assert (count_keys(primaries(cluster)), kept(cluster)) == (10, [])
 
 
+@pytest.mark.slow
 def test_a_primary_killed_amid_writes_keeps_its_aof_only_for_a_lost_write() -> None:
     """No fsync postpones a write, and no PING can be marked without being sent."""
     config = {**AOF, **DEBUG, "appendfsync": "no", "repl-ping-replica-period": "3600"}

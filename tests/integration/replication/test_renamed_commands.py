@@ -5,6 +5,8 @@ from typing import Any
 import pytest
 import redis
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("kind", ["shoal", "redis"])
 def test_a_replica_applies_commands_that_are_disabled_for_its_clients(lab: Any, kind: str) -> None:

@@ -77,7 +77,9 @@ def start(
 
     def begin(kind: str, *arguments: str, password: str = "") -> Server:
         port = free_port()
-        args = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", *arguments]
+        args = ["--port", str(port), "--bind", "127.0.0.1", *arguments]
+        if kind != "shoal":
+            args += ["--save", ""]  # this would make a node a cache
         directory = tmp_path / str(port)
         directory.mkdir()
         log = directory / "log"
@@ -355,6 +357,11 @@ def is_saving(server: Server) -> bool:
     return bool(server.client.info("persistence")["rdb_bgsave_in_progress"])
 
 
+def is_rewriting(server: Server) -> bool:
+    info = server.client.info("persistence")
+    return bool(info["aof_rewrite_in_progress"] or info["aof_rewrite_scheduled"])
+
+
 def begin_slow_snapshot(start: Callable[..., Server], *arguments: str) -> tuple[Server, socket.socket]:
     """A primary with a large data set, and a replica that has begun to be sent it and does not read."""
     primary = start("shoal", "--repl-diskless-sync-delay", "0", *arguments)
@@ -410,6 +417,7 @@ def test_the_stream_waits_on_disk_along_a_chain(start: Callable[..., Server], th
             first.client.append(f"k{n}", os.urandom(100_000))
 
     for primary, replica in ((first, middle), (middle, last)):
+        wait_until(lambda primary=primary: not is_rewriting(primary), "the delay would hold no rewrite")
         primary.client.config_set("rdb-key-save-delay", HELD_US)
         replica.follow(primary)
         wait_until(lambda primary=primary: is_saving(primary))

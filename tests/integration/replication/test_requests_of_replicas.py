@@ -42,7 +42,7 @@ def unexpected_until_closed(stream: Any) -> bytes:
 
 @pytest.mark.parametrize("threads", ["1", "2"])
 def test_the_link_closes_instead(ready_node: Any, threads: str) -> None:
-    node = ready_node("--save", "", "--worker-threads", threads)
+    node = ready_node("--worker-threads", threads)
     call = node.connect().call
     call("ACL", "SETUSER", "r", "on", ">p", "+@all")
     replica, stream = attach(node, ("AUTH", "r", "p"))
@@ -60,7 +60,7 @@ def test_the_link_closes_instead(ready_node: Any, threads: str) -> None:
 
 
 def test_a_replica_gets_no_pushes(ready_node: Any) -> None:
-    node = ready_node("--save", "")
+    node = ready_node()
     call = node.connect().call
     replica, stream = attach(node, ("MONITOR",))
     assert call("ECHO", "pushed") == b"pushed"

@@ -41,7 +41,7 @@ def shards(request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]) 
     return Shards(new_cluster(3, config | request.param))
 
 
-@pytest.mark.parametrize("shards", [{"appendonly": "yes"}], indirect=True)
+@pytest.mark.parametrize("shards", [{}], indirect=True, ids=["AOF"])
 def test_with_all_that_was_confirmed_it_takes_over(shards: Shards) -> None:
     """Once its first append-only file is written, which the copy of all data begins anew."""
     nodes_conf = shards.replica.directory / "nodes.conf"
@@ -51,6 +51,7 @@ def test_with_all_that_was_confirmed_it_takes_over(shards: Shards) -> None:
         eventually(lambda: node.mget(KEYS) == ["confirmed"] * len(KEYS), "it serves what was confirmed")
 
 
+@pytest.mark.cache_mode  # its only files are snapshots
 @pytest.mark.parametrize("shards", [{"save": "60 1"}], indirect=True)
 def test_with_an_older_file_it_does_not(shards: Shards) -> None:
     with redis_client(shards.replica) as node:

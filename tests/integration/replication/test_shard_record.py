@@ -18,17 +18,17 @@ import redis
 
 from connections import redis_client
 from preloaded import DISK, SLOW_APPENDS, preloaded
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Node, Server
 from waiting import wait_until
 
 CONFIG = {
-    "appendonly": "yes",
-    "appendfsync": "always",
     "min-replicas-to-acknowledge": 1,
     "cluster-node-timeout": 60_000,
     "enable-debug-command": "yes",
 }
 """No stall leads to a failover. A test that needs the node timeout lowers it."""
+SYNCED_CACHE = {"appendonly": "yes", "appendfsync": "always", "min-replicas-to-acknowledge": 0}
 FAULT_MS = 600_000
 eventually = partial(wait_until, not_yet=Error)
 
@@ -172,6 +172,7 @@ def test_outside_and_forgotten_replicas_confirm_nothing(new_shard: NewShard, vot
             primary.call("SET", "k", 1)
 
 
+@pytest.mark.slow
 def test_no_replica_leaves_for_an_orphaned_shard(new_shard: NewShard) -> None:
     shard = new_shard({"cluster-allow-replica-migration": "yes"}, shards=2)
     primary, *replicas = shard.nodes
@@ -199,8 +200,9 @@ def test_a_higher_minimum_does_not_vouch_for_a_lagging_replica(new_shard: NewSha
     assert fields(shard.write(*shard.nodes))["shard_min_copies"] == "3"
 
 
+@pytest.mark.cache_mode  # it begins without a record
 def test_a_promoted_spare_inherits_the_minimum(new_shard: NewShard) -> None:
-    shard = new_shard({"min-replicas-to-acknowledge": 0})
+    shard = new_shard(SYNCED_CACHE)
     shard.configure("min-replicas-to-acknowledge", 1)
     spare = shard.cluster.join(shard.cluster.start_node(), replica_of=shard.nodes[0])
     wait_in_sync(spare, *shard.nodes)
@@ -246,7 +248,7 @@ def test_a_short_increment_is_noticed_although_a_later_one_follows(new_shard: Ne
     assert shard.write(*shard.nodes) is not primary
 
 
-@pytest.mark.parametrize("as_rdb", ["no", "yes"])
+@pytest.mark.parametrize("as_rdb", slow_after(1, ["yes", "no"]))
 def test_a_short_base_is_noticed_although_an_increment_follows(new_shard: NewShard, as_rdb: str) -> None:
     shard = new_shard({"aof-use-rdb-preamble": as_rdb})
     primary = shard.nodes[0]
@@ -340,6 +342,8 @@ def test_files_are_not_rewritten_while_the_data_is_dropped_for_a_sync(new_shard:
     assert replica.call("DBSIZE") == 21
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode  # its only files are snapshots
 def test_a_shard_without_a_usable_copy_says_which_restart_helps(new_shard: NewShard) -> None:
     config = {"repl-diskless-load": "flushdb", "appendonly": "no", "save": "3600 1"}
     shard = new_shard(config, replicas=1, witness=True)
@@ -359,6 +363,7 @@ def test_a_shard_without_a_usable_copy_says_which_restart_helps(new_shard: NewSh
     assert shard.write(*shard.nodes).call("DBSIZE") == 22
 
 
+@pytest.mark.slow
 def test_replicas_that_never_fail_over_hand_the_shard_back_to_a_restarted_primary(
     new_shard: NewShard,
 ) -> None:
@@ -384,6 +389,7 @@ def test_dropped_data_does_not_return_beneath_later_writes(new_shard: NewShard) 
     assert eventually(lambda: node.call("GET", "{k}0")) == b"1"
 
 
+@pytest.mark.cache_mode  # its only files are snapshots
 def test_no_resync_starts_from_the_snapshot_of_a_lost_flushall(new_shard: NewShard) -> None:
     shard = new_shard({"appendonly": "no", "save": "3600 1", "min-replicas-acknowledge-timeout": 200})
     primary, *replicas = shard.nodes
@@ -420,11 +426,12 @@ def test_a_replica_with_a_record_evicts_nothing(new_shard: NewShard) -> None:
     assert replica.call("DBSIZE") == 2
 
 
-@pytest.mark.parametrize("config", [EVICTING, {"replica-read-only": "no"}])
+@pytest.mark.cache_mode  # it begins without a record
+@pytest.mark.parametrize("config", slow_after(1, [{"replica-read-only": "no"}, EVICTING]))
 def test_a_replica_that_changed_its_data_before_the_record_gets_a_new_copy(
     new_shard: NewShard, config: dict[str, str]
 ) -> None:
-    shard = new_shard(config | {"min-replicas-to-acknowledge": 0}, replicas=1, witness=True)
+    shard = new_shard(config | SYNCED_CACHE, replicas=1, witness=True)
     primary, replica = shard.nodes
     eventually(lambda: replica.call("DBSIZE") == 1)
     replica.call(*(("CONFIG", "SET", "maxmemory", 1) if config is EVICTING else ("FLUSHALL",)))
@@ -438,7 +445,8 @@ def test_a_replica_that_changed_its_data_before_the_record_gets_a_new_copy(
     shard.write(primary)
 
 
-@pytest.mark.parametrize("event", ["restart", "failover"])
+@pytest.mark.cache_mode  # it begins without a record
+@pytest.mark.parametrize("event", slow_after(1, ["restart", "failover"]))
 def test_no_partial_resync_hides_a_replicas_own_changes(new_shard: NewShard, event: str) -> None:
     shard = new_shard({"appendonly": "no", "min-replicas-to-acknowledge": 0}, replicas=1, witness=True)
     primary, replica = shard.nodes
@@ -547,7 +555,7 @@ def test_workers_and_proxy_ports_show_each_confirmed_write(new_shard: NewShard) 
     assert shard.nodes[0].call("GET", "{k}count") == b"300"
 
 
-@pytest.mark.parametrize("replicas", [1, 2])
+@pytest.mark.parametrize("replicas", slow_after(1, [1, 2]))
 def test_planned_failovers_only_redirect_clients(new_shard: NewShard, replicas: int) -> None:
     config = {"min-replicas-acknowledge-timeout": 60_000}
     shard = new_shard(config, replicas=replicas, shards=3 - replicas, proxy=True)
@@ -693,6 +701,7 @@ def test_the_primary_stays_off_after_a_power_cut(new_shard: NewShard) -> None:
     shard.write(*replicas)
 
 
+@pytest.mark.slow
 def test_a_zone_is_lost_after_a_failover(new_shard: NewShard) -> None:
     """The failover puts both primaries into that zone."""
     shard = new_shard(shards=2, zones=["a", "b", "c"])
@@ -749,18 +758,20 @@ def test_a_primary_whose_sync_hangs_hands_over(
     shard.write(*replicas)
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_a_primary_whose_appends_block_hands_over(
     new_shard: NewShard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("LD_PRELOAD", preloaded(SLOW_APPENDS, tmp_path))
-    shard = new_shard({"appendfsync": "everysec"})
+    shard = new_shard({"appendonly": "yes", "appendfsync": "everysec"})
     primary, *replicas = shard.nodes
     increment_of(primary).chmod(0o744)
     wait_until(lambda: shard.write(*replicas, primary) is not primary)
 
 
 def test_a_primary_with_a_full_disk_hands_over(new_shard: NewShard) -> None:
-    shard = new_shard({"appendfsync": "everysec"})
+    shard = new_shard()
     primary, *replicas = shard.nodes
     primary.call("SET", "large", bytes(200_000))  # so that the limit spares its other files
     size = increment_of(primary).stat().st_size
@@ -775,7 +786,7 @@ def limit_files(node: Server, size_bytes: int) -> None:
 
 
 def test_a_shard_with_full_disks_serves_reads_and_recovers(new_shard: NewShard) -> None:
-    shard = new_shard({"save": "3600 1", "min-replicas-acknowledge-timeout": 60_000})
+    shard = new_shard({"cache": "no", "save": "3600 1", "min-replicas-acknowledge-timeout": 60_000})
     primary, *replicas = shard.nodes
     primary.call("SET", "large", os.urandom(200_000))  # so that the limit spares their other files
     for node in shard.nodes:
@@ -799,6 +810,7 @@ def test_a_shard_with_full_disks_serves_reads_and_recovers(new_shard: NewShard) 
     shard.write(*shard.nodes)
 
 
+@pytest.mark.slow
 def test_a_primary_names_the_replicas_whose_disks_are_full_before_its_own(new_shard: NewShard) -> None:
     shard = new_shard()
     primary, *replicas = shard.nodes
@@ -831,6 +843,7 @@ def test_a_replica_with_a_full_disk_takes_no_stream_until_it_has_space(new_shard
     wait_in_sync(*shard.nodes)
 
 
+@pytest.mark.slow
 def test_a_long_script_makes_no_replica_late(new_shard: NewShard) -> None:
     shard = new_shard({"min-replicas-policy": "shrink", "min-replicas-acknowledge-timeout": 60_000})
     primary = shard.nodes[0]
@@ -890,6 +903,7 @@ def test_a_position_outlasts_rewrites_but_not_a_reset(new_shard: NewShard) -> No
     assert increment_of(replica).read_bytes().rpartition(b"#POS:")[2].startswith(b"\r\n")
 
 
+@pytest.mark.cache_mode  # its only files are snapshots
 def test_the_later_snapshot_wins_although_its_node_knows_a_later_record() -> None:
     with Cluster(
         shards=1, replicas=1, witness=True, config={**CONFIG, "appendonly": "no", "save": ""}

@@ -51,7 +51,7 @@ def test_a_replica_that_has_just_got_its_data_writes_them_first(lab: Any) -> Non
     """Its append-only file holds nothing until the first base is complete."""
     primary = lab.server("shoal")
     primary.call("DEBUG", "POPULATE", 100_000)
-    replica = lab.server("shoal", "--appendonly", "yes")
+    replica = lab.server("shoal")
     replica.follow(primary.port)
     lab.wait_until(lambda: "MASTER <-> REPLICA sync: Finished" in replica.logged(), "it has its data")
     replica.process.send_signal(signal.SIGTERM)

@@ -12,6 +12,8 @@ import redis
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # appendfsync everysec; persistence/test_synced_writes.py has the default
+
 EVERYSEC = ("--appendonly", "yes", "--appendfsync", "everysec")
 DURABLE = ("min-replicas-to-acknowledge", 1, "min-replicas-acknowledge-timeout", 60_000)
 COUNT = 20

@@ -14,6 +14,7 @@ from time import monotonic
 import pytest
 
 from gossip.slots import key_slot
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
@@ -120,6 +121,7 @@ def test_a_source_shows_nothing_of_a_slot_that_it_has_given(handover: Handover) 
     assert len(eventually(lambda: coordinator.call("TS.MGET", "FILTER", "l=v"))) == 1
 
 
+@pytest.mark.slow
 def test_a_proxy_port_counts_a_moving_key_once(handover: Handover) -> None:
     source, target = handover.source, handover.target
     source.call("SET", "b", 1)
@@ -143,7 +145,8 @@ def test_a_flush_that_one_shard_refuses_is_not_reported_as_undone(handover: Hand
     assert b"NOREPLICAS" in reply
 
 
-@pytest.mark.parametrize("has_aof", [False, True])
+@pytest.mark.cache_mode  # its files are snapshots
+@pytest.mark.parametrize("has_aof", slow_after(1, [False, True]))
 def test_a_snapshot_during_an_import_outranks_an_older_one(has_aof: bool) -> None:
     """So does the AOF that a node makes of that snapshot when it starts."""
     config = CONFIG | {"appendonly": "yes" if has_aof else "no", "save": ""}
@@ -165,6 +168,7 @@ def test_a_snapshot_during_an_import_outranks_an_older_one(has_aof: bool) -> Non
         assert eventually(lambda: cluster.primary_of("a").call("GET", "a")) == b"2"
 
 
+@pytest.mark.slow
 def test_a_key_may_expire_while_the_target_records_the_move(handover: Handover) -> None:
     source, target = handover.source, handover.target
     source.call("SET", "b", 1)
@@ -202,6 +206,7 @@ def test_no_node_lists_its_keys_while_both_shards_have_a_slot(handover: Handover
     assert target.call("KEYS", "*") == [b"b"]
 
 
+@pytest.mark.slow
 def test_a_partial_result_leaves_out_a_slot_that_was_given(handover: Handover) -> None:
     source = handover.source
     source.call("FT.CREATE", "i", "SCHEMA", "f", "TAG")
@@ -229,6 +234,7 @@ def test_a_targets_successor_does_not_take_the_keys_for_leftovers(handover: Hand
     assert eventually(lambda: successor.call("MGET", "b")) == [b"1"]
 
 
+@pytest.mark.slow
 def test_ctl_names_a_stuck_handover_and_leaves_it_alone(handover: Handover) -> None:
     def ctl(*args: str) -> str:
         command = [Path(sys.executable).with_name("ctl"), "cluster", *args, "--addr", handover.source.address]
@@ -247,10 +253,10 @@ def test_ctl_names_a_stuck_handover_and_leaves_it_alone(handover: Handover) -> N
     assert handover.target.call("GET", "b") == b"1"
 
 
-@pytest.mark.parametrize("wins_again", [False, True])
+@pytest.mark.parametrize("wins_again", slow_after(1, [False, True]))
 def test_a_source_that_is_demoted_before_its_deletions_keeps_no_key_in_its_aof(wins_again: bool) -> None:
     """The script makes it learn of both events at once."""
-    config = CONFIG | {"appendonly": "yes", "busy-reply-threshold": 1}
+    config = CONFIG | {"busy-reply-threshold": 1}
     with Cluster(shards=2, replicas=1, voters=True, config=config) as cluster:
         handover = Handover(cluster)
         source, successor = handover.source, handover.replicas[0]

@@ -165,7 +165,7 @@ def test_an_append_only_file_with_an_unknown_command_is_left_alone(
     server.process.terminate()
     server.process.wait()
     with pytest.raises(AssertionError, match="Unknown command 'MSETNEWER' reading the append only file"):
-        lab.server("shoal", "--dir", str(server.directory), "--appendonly", "yes")
+        lab.server("shoal", "--dir", str(server.directory))
 
 
 def findings(port: int) -> dict[str, dict[str, Any]]:
@@ -175,6 +175,7 @@ def findings(port: int) -> dict[str, dict[str, Any]]:
     return {each["code"]: each for each in json.loads(run.stdout)["findings"]}
 
 
+@pytest.mark.cache_mode
 def test_a_replica_that_lacks_writes_takes_over_by_order_only() -> None:
     """Valkey 9 with several databases in a cluster, where a node of Shoal has one."""
     config = {"cluster-node-timeout": 15_000, "cluster-ping-interval": 500, "cluster-databases": 4}

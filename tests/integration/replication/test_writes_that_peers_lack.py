@@ -17,6 +17,8 @@ from recorded import module_commands
 from slot_moves import REDIS, SLOT, VALKEY, Node, attach, form, moving, outcome, start_move
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 Start = Callable[..., Node]
 
 SETUP = """
@@ -169,6 +171,7 @@ def test_a_replica_gets_the_effect(
     assert replica.info("stats")["unexpected_error_replies"] == 0
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("peer", [REDIS, VALKEY])
 def test_the_target_of_a_migration_gets_the_effect(cluster_node: Start, peer: str) -> None:
     source, target = cluster_node(), cluster_node(server=peer)
@@ -180,6 +183,7 @@ def test_the_target_of_a_migration_gets_the_effect(cluster_node: Start, peer: st
     assert differences(expected, plain(target.server.port)) == []
 
 
+@pytest.mark.cache_mode
 def test_a_redis_replica_flushes_a_slot(cluster_node: Start) -> None:
     primary, replica = cluster_node(), cluster_node(server=REDIS)
     form(primary)
@@ -192,6 +196,7 @@ def test_a_redis_replica_flushes_a_slot(cluster_node: Start) -> None:
     assert (replica.keys(), replica.client.dbsize()) == (0, 2)
 
 
+@pytest.mark.cache_mode
 def test_a_redis_target_does_not_keep_a_flushed_slot(cluster_node: Start) -> None:
     source, target = cluster_node(), cluster_node(server=REDIS)
     form(source, target)
@@ -218,6 +223,7 @@ def drop(call, argv):
 '''
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("write", ["ARSET {b}k 5 v", "TOUCHING.DROP {b}old"])
 def test_a_command_that_a_redis_target_lacks_fails_the_migration(
     cluster_node: Start, tmp_path: Path, write: str
@@ -233,6 +239,7 @@ def test_a_command_that_a_redis_target_lacks_fails_the_migration(
         assert source.job()["message"] == f"The target does not have the command {write.split()[0]}"
 
 
+@pytest.mark.cache_mode
 def test_a_snapshot_that_a_redis_target_cannot_load_fails_the_migration(cluster_node: Start) -> None:
     source, target = cluster_node(), cluster_node({"rename-command": 'ARMSET ""'}, server=REDIS)
     form(source, target)
@@ -242,6 +249,7 @@ def test_a_snapshot_that_a_redis_target_cannot_load_fails_the_migration(cluster_
     assert source.order("ARGET", "{b}k", 5) == "v"
 
 
+@pytest.mark.cache_mode
 def test_check_reports_a_valkey_replica_that_skipped_a_type_it_lacks(
     cluster_node: Start, ctl: Callable[..., str]
 ) -> None:

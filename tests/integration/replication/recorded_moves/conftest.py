@@ -8,8 +8,6 @@ from durable_moves import eventually
 from shoal.testing import Cluster
 
 CONFIG = {
-    "appendonly": "yes",
-    "appendfsync": "always",
     "min-replicas-to-acknowledge": 1,
     "cluster-node-timeout": 60_000,
     "cluster-databases": 2,

@@ -8,6 +8,7 @@ from time import monotonic
 import pytest
 
 from durable_moves import SLOT, eventually, follow, open_slot, set_voters
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
@@ -77,7 +78,7 @@ def test_no_position_on_disk_is_past_a_slot_that_is_not_saved(cluster: Cluster) 
         assert not (node.directory / "dump.rdb").exists()
 
 
-@pytest.mark.parametrize("files", ["kept", "lost"])
+@pytest.mark.parametrize("files", slow_after(1, ["lost", "kept"]))
 def test_no_write_depends_on_a_slot_that_only_its_source_has_opened(cluster: Cluster, files: str) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")

@@ -66,6 +66,7 @@ def test_successors_finish_or_abandon_a_move(cluster: Cluster, state: str) -> No
     wait_for_sole_copy(cluster, shard, 1)
 
 
+@pytest.mark.slow
 def test_a_replaced_primary_follows_a_successor_that_has_given_all_slots_away(cluster: Cluster) -> None:
     old, target = cluster.primary_of("b"), cluster.primary_of("a")
     others = [*cluster.replicas_of("b"), cluster.join(cluster.start_node(), replica_of=old)]
@@ -110,6 +111,7 @@ def test_a_target_that_may_be_replaced_does_not_report_the_slot_taken(cluster: C
         target.call("CLUSTER", "SETSLOT", SLOT, "NODE", target.node_id)
 
 
+@pytest.mark.slow
 def test_a_replica_that_comes_online_during_the_last_step_reopens_no_slot(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("a")
@@ -129,6 +131,7 @@ def test_a_replica_that_comes_online_during_the_last_step_reopens_no_slot(cluste
     assert b"[" not in own_line(replica)
 
 
+@pytest.mark.slow
 def test_a_target_and_its_replica_agree_after_the_last_step_has_timed_out(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("a")

@@ -9,6 +9,7 @@ from threading import Event, Thread
 import pytest
 
 from durable_moves import SLOT, eventually, follow, open_slot, set_voters
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Server
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
@@ -47,8 +48,17 @@ def late_link(port: int, target: Server) -> Iterator[tuple[Event, Callable[[], N
         yield is_held, deliver
 
 
-@pytest.mark.parametrize("is_late", [False, True], ids=["arrived", "under way"])
-@pytest.mark.parametrize("event", ["timeout", "failover", "restart"])
+@pytest.mark.parametrize(
+    ("event", "is_late"),
+    [
+        pytest.param("timeout", False, id="timeout-arrived"),
+        pytest.param("timeout", True, id="timeout-under way", marks=pytest.mark.slow),
+        pytest.param("failover", False, id="failover-arrived", marks=pytest.mark.slow),
+        pytest.param("failover", True, id="failover-under way"),
+        pytest.param("restart", False, id="restart-arrived"),
+        pytest.param("restart", True, id="restart-under way", marks=pytest.mark.slow),
+    ],
+)
 def test_a_migrate_without_an_answer_leaves_no_copy(
     cluster: Cluster, free_port, event: str, is_late: bool
 ) -> None:
@@ -126,6 +136,7 @@ def test_a_target_that_may_be_replaced_settles_no_doubt(cluster: Cluster) -> Non
     eventually(lambda: successor.call("CLUSTER", "GETKEYSINSLOT", SLOT, 1) == [])
 
 
+@pytest.mark.slow
 def test_a_flush_runs_once_the_keys_have_landed(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     source.call("SET", "f", 1)
@@ -196,14 +207,17 @@ def test_a_key_has_not_left_until_its_deletion_is_confirmed(cluster: Cluster) ->
 
 @pytest.mark.parametrize(
     "requests",
-    [
-        [("FLUSHALL",)],
-        [("MULTI",), ("GET", "f"), ("FLUSHALL",), ("EXEC",)],
-        [("EVAL", "return redis.call('DEL', 'b')", 1, "{b}other")],
-        [("SELECT", 1), ("MULTI",), ("SELECT", 0), ("DEL", "b"), ("EXEC",)],
-        [("SELECT", 1), ("EVAL", "redis.call('SELECT', 0) return redis.call('DEL', 'b')", 1, "b")],
-    ],
-    ids=["flush", "transaction", "script", "transaction with SELECT", "script with SELECT"],
+    slow_after(
+        2,
+        [
+            [("FLUSHALL",)],
+            [("EVAL", "return redis.call('DEL', 'b')", 1, "{b}other")],
+            [("MULTI",), ("GET", "f"), ("FLUSHALL",), ("EXEC",)],
+            [("SELECT", 1), ("MULTI",), ("SELECT", 0), ("DEL", "b"), ("EXEC",)],
+            [("SELECT", 1), ("EVAL", "redis.call('SELECT', 0) return redis.call('DEL', 'b')", 1, "b")],
+        ],
+    ),
+    ids=["flush", "script", "transaction", "transaction with SELECT", "script with SELECT"],
 )
 def test_a_key_in_flight_is_not_deleted(cluster: Cluster, free_port, requests) -> None:
     """A successor would not know of its copy on the target."""
@@ -233,6 +247,7 @@ def test_a_key_in_flight_is_not_deleted(cluster: Cluster, free_port, requests) -
         assert follow(replica, target, "GET", "b") == (None if is_deleted else b"1")
 
 
+@pytest.mark.slow
 def test_a_restricted_masteruser_removes_copies(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")

@@ -3,11 +3,13 @@
 import pytest
 
 from durable_moves import SLOT, eventually, follow, move_key, open_slot, own_line, set_voters
+from seeded import slow_after
 from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection
 
 
+@pytest.mark.slow
 def test_replicas_that_join_during_a_move_by_keys_continue_it(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     open_slot(source, target)
@@ -64,6 +66,7 @@ def test_a_replica_that_does_not_know_the_target_confirms_no_move(cluster: Clust
     assert target.call("CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
 
 
+@pytest.mark.slow
 def test_a_replica_that_has_missed_the_targets_failover_opens_the_slot(cluster: Cluster) -> None:
     source, old = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,), (target,) = cluster.replicas_of("b"), cluster.replicas_of("a")
@@ -78,6 +81,7 @@ def test_a_replica_that_has_missed_the_targets_failover_opens_the_slot(cluster: 
     assert eventually(lambda: [follow(replica, target, "GET", "b")]) == [b"2"]
 
 
+@pytest.mark.slow
 def test_a_demoted_source_that_wins_again_still_redirects(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")
@@ -105,7 +109,9 @@ def test_a_target_without_slots_fails_over_with_its_first_keys(cluster: Cluster)
     assert eventually(lambda: [follow(source, replica, "GET", "b")]) == [b"2"]
 
 
-@pytest.mark.parametrize("way", ["in a transaction", "beside an old server", "closed too late"])
+@pytest.mark.parametrize(
+    "way", slow_after(1, ["in a transaction", "beside an old server", "closed too late"])
+)
 def test_a_successor_knows_each_slot_for_which_ask_was_sent(cluster: Cluster, way: str) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")
@@ -133,6 +139,7 @@ def test_a_successor_knows_each_slot_for_which_ask_was_sent(cluster: Cluster, wa
     assert eventually(lambda: [follow(replica, target, "GET", "{b}new")]) == [b"1"]
 
 
+@pytest.mark.slow
 def test_a_slot_stays_open_when_its_target_is_forgotten_before_a_failover(cluster: Cluster) -> None:
     source, old = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,), (target,) = cluster.replicas_of("b"), cluster.replicas_of("a")

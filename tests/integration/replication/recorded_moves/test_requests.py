@@ -3,11 +3,13 @@
 import pytest
 
 from durable_moves import SLOT, eventually, export, follow, move_key, open_slot, set_voters
+from seeded import slow_after
 from shoal.testing import Cluster, Error
 from waiting import TIMEOUT_S, wait_until
 from whole_cluster.connection import Connection, parsed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cluster", [{"rename-command": "HELLO secret"}], indirect=True, ids=["HELLO"])
 def test_keys_move_if_a_command_has_another_name(cluster: Cluster) -> None:
     move_key(cluster.primary_of("b"), cluster.primary_of("a"))
@@ -22,7 +24,7 @@ def test_a_targets_replica_serves_asking_only_after_readonly(cluster: Cluster) -
         assert parsed(connection.exchange(("READONLY",), ("ASKING",), ("GET", "b"))[-1]) == b"2"
 
 
-@pytest.mark.parametrize("is_atomic", [False, True], ids=["key by key", "atomic"])
+@pytest.mark.parametrize("is_atomic", slow_after(1, [False, True]), ids=["key by key", "atomic"])
 def test_a_watched_key_that_is_created_on_the_target_fails_exec(cluster: Cluster, is_atomic: bool) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     with Connection(source.port, None, {}, TIMEOUT_S) as watcher:
@@ -83,6 +85,7 @@ def test_a_watch_on_the_target_ends_with_an_abandoned_move(cluster: Cluster) -> 
         assert watcher.ask([("MULTI",), ("INCR", "a"), ("EXEC",)])[-1] is None
 
 
+@pytest.mark.slow
 def test_a_key_that_moves_does_not_look_deleted_to_its_readers(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     for key in ("{b}stays", "{b}leaves"):
@@ -96,6 +99,7 @@ def test_a_key_that_moves_does_not_look_deleted_to_its_readers(cluster: Cluster)
         assert reader.replies()[0].startswith(b"-TRYAGAIN")
 
 
+@pytest.mark.slow
 def test_a_script_may_delete_and_rebuild_its_key_in_an_open_slot(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     open_slot(source, target)
@@ -103,6 +107,7 @@ def test_a_script_may_delete_and_rebuild_its_key_in_an_open_slot(cluster: Cluste
     assert source.call("EVAL", script, 1, "b") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["{b}raw", "{b}sum"])
 def test_a_compaction_rule_skips_no_bucket_while_its_keys_move(cluster: Cluster, first: str) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
@@ -125,6 +130,7 @@ def test_a_compaction_rule_skips_no_bucket_while_its_keys_move(cluster: Cluster,
     assert follow(source, target, "TS.GET", "{b}sum")[0] == 0
 
 
+@pytest.mark.slow
 def test_a_successor_without_replicas_serves_reads_beside_an_open_slot(cluster: Cluster) -> None:
     source, target = cluster.primary_of("b"), cluster.primary_of("a")
     (replica,) = cluster.replicas_of("b")
