@@ -113,6 +113,7 @@ def fill(client: Client) -> None:
 # Crashes
 
 LOG_MAX = 20_000
+POLICIES = [("always", 0.0), pytest.param("everysec", 1.0, marks=pytest.mark.cache_mode)]
 
 
 class Writer:
@@ -153,7 +154,7 @@ class Writer:
 def crash_often(ready_node: Start, directory: Path, fsync: str, times: int, lost_s: float) -> None:
     seed = random.randrange(1 << 30)
     rng = random.Random(seed)
-    arguments = ["--dir", str(directory), "--appendonly", "yes", "--appendfsync", fsync, "--save", ""]
+    arguments = ["--dir", str(directory), "--appendonly", "yes", "--appendfsync", fsync]
     node = ready_node(*arguments)
     length = 0
     for _ in range(times):
@@ -175,7 +176,8 @@ def crash_often(ready_node: Start, directory: Path, fsync: str, times: int, lost
             length = 0
 
 
-@pytest.mark.parametrize(("fsync", "lost_s"), [("always", 0.0), ("everysec", 1.0)])
+@pytest.mark.quick
+@pytest.mark.parametrize(("fsync", "lost_s"), POLICIES)
 def test_what_was_acknowledged_survives_kills(
     ready_node: Start, tmp_path: Path, fsync: str, lost_s: float
 ) -> None:
@@ -184,7 +186,7 @@ def test_what_was_acknowledged_survives_kills(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("fsync", "lost_s"), [("always", 0.0), ("everysec", 1.0)])
+@pytest.mark.parametrize(("fsync", "lost_s"), POLICIES)
 def test_what_was_acknowledged_survives_a_hundred_kills(
     ready_node: Start, tmp_path: Path, fsync: str, lost_s: float
 ) -> None:
@@ -200,6 +202,7 @@ def limit_files(node: Any, size_bytes: int) -> None:
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (size_bytes, hard))
 
 
+@pytest.mark.cache_mode  # test_synced_writes.py has the default mode
 def test_a_full_disk_refuses_writes_until_there_is_space(ready_node: Start, tmp_path: Path) -> None:
     arguments = ["--dir", str(tmp_path), "--appendonly", "yes", "--save", ""]
     node = ready_node(*arguments)
@@ -229,7 +232,7 @@ def test_a_full_disk_refuses_writes_until_there_is_space(ready_node: Start, tmp_
 
 
 def test_a_rewrite_that_finds_no_space_changes_nothing(ready_node: Start, tmp_path: Path) -> None:
-    arguments = ["--dir", str(tmp_path), "--appendonly", "yes", "--save", ""]
+    arguments = ["--dir", str(tmp_path)]
     node = ready_node(*arguments)
     client = node.connect()
     for number in range(50):
@@ -252,6 +255,7 @@ def test_a_rewrite_that_finds_no_space_changes_nothing(ready_node: Start, tmp_pa
 # Switching, rewriting
 
 
+@pytest.mark.cache_mode
 def test_the_aof_can_be_switched_on_and_off(ready_node: Start, tmp_path: Path) -> None:
     node = ready_node("--dir", str(tmp_path), "--save", "")
     client = node.connect()
@@ -273,10 +277,10 @@ def test_the_aof_can_be_switched_on_and_off(ready_node: Start, tmp_path: Path) -
     assert read_all(again) == expected
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("as_rdb", ["yes", "no"])
 def test_a_rewritten_aof_holds_every_type(ready_node: Start, tmp_path: Path, as_rdb: str) -> None:
-    arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes"]
-    arguments += ["--aof-use-rdb-preamble", as_rdb]
+    arguments = ["--dir", str(tmp_path), "--aof-use-rdb-preamble", as_rdb]
     node = ready_node(*arguments, "--aof-timestamp-enabled", "yes")
     client = node.connect()
     fill(client)
@@ -300,7 +304,7 @@ def test_a_rewritten_aof_holds_every_type(ready_node: Start, tmp_path: Path, as_
 def test_the_data_version_lasts_through_rewrites_and_kills(
     ready_node: Start, tmp_path: Path, as_rdb: str
 ) -> None:
-    arguments = ["--dir", str(tmp_path), "--appendonly", "yes", "--aof-use-rdb-preamble", as_rdb]
+    arguments = ["--dir", str(tmp_path), "--aof-use-rdb-preamble", as_rdb]
     node = ready_node(*arguments)
     versions = [DataVersion.parse(persistence(node.connect())["data_version"])]
     for rewrites in (False, True, False):
@@ -324,7 +328,7 @@ def test_the_data_version_lasts_through_rewrites_and_kills(
 
 
 def test_growth_starts_a_rewrite(ready_node: Start, tmp_path: Path) -> None:
-    node = ready_node("--dir", str(tmp_path), "--appendonly", "yes", "--auto-aof-rewrite-min-size", "10kb")
+    node = ready_node("--dir", str(tmp_path), "--auto-aof-rewrite-min-size", "10kb")
     client = node.connect()
     client.call("MSET", *["a", "x" * 1000] * 30)  # one write: the rewrite cannot begin in the middle
     wait_until(lambda: persistence(client)["aof_rewrites"] == "1", "a rewrite begins by itself")
@@ -335,6 +339,7 @@ def test_growth_starts_a_rewrite(ready_node: Start, tmp_path: Path) -> None:
 # Replicas, clusters
 
 
+@pytest.mark.cache_mode
 def test_waitaof_is_answered_when_the_replicas_disk_has_it(ready_node: Start, tmp_path: Path) -> None:
     """With everysec too: nobody waits for the second, or for the next heartbeat."""
     primary = ready_node("--save", "", "--appendonly", "yes")
@@ -360,11 +365,11 @@ def test_waitaof_is_answered_when_the_replicas_disk_has_it(ready_node: Start, tm
 
 def test_after_a_full_synchronisation_the_aof_begins_anew(ready_node: Start, tmp_path: Path) -> None:
     """What the replica had before does not come back with a restart."""
-    arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes"]
+    arguments = ["--dir", str(tmp_path)]
     replica = ready_node(*arguments)
     client = replica.connect()
     client.call("SET", "old", "1")
-    primary = ready_node("--save", "")
+    primary = ready_node()
     primary.connect().call("SET", "new", "1")
     client.call("REPLICAOF", "127.0.0.1", primary.port)
     wait_until(lambda: client.call("GET", "new") == b"1", "the synchronisation")
@@ -384,7 +389,7 @@ def replica_is_rewriting(client: Client) -> bool:
 
 
 def test_a_cluster_node_finds_its_keys_again(new_cluster: Callable[..., Cluster]) -> None:
-    cluster = new_cluster(1, {"appendonly": "yes"})
+    cluster = new_cluster(1)
     [node] = cluster.nodes
     client = raw_client(node)
     for number in range(100):
@@ -397,11 +402,11 @@ def test_a_cluster_node_finds_its_keys_again(new_cluster: Callable[..., Cluster]
 
 
 def test_two_nodes_on_one_directory(ready_node: Start, start_node: Start, tmp_path: Path) -> None:
-    arguments = ["--dir", str(tmp_path), "--save", "", "--appendonly", "yes"]
+    arguments = ["--dir", str(tmp_path)]
     node = ready_node(*arguments)
     client = node.connect()
     client.call("SET", "a", "1")
-    other = start_node(*arguments)
+    other = start_node(*arguments, "--dbfilename", "other.rdb")
     assert other.exit_status() == 1
     assert "is already used by a different node" in other.logged()
     assert client.call("GET", "a") == b"1"
@@ -443,7 +448,7 @@ def test_the_directory_of_a_redis_server_starts_here(
     expected = read_all(client)
     server.process.terminate()
     server.process.wait()
-    node = ready_node("--dir", str(server.directory), "--appendonly", "yes", "--save", "")
+    node = ready_node("--dir", str(server.directory))
     assert read_all(node.connect()) == expected
 
 
@@ -454,7 +459,7 @@ def test_our_directory_starts_a_redis_server(
     ours = tmp_path / "ours"
     ours.mkdir()
     node = ready_node(
-        "--dir", str(ours), "--appendonly", "yes", "--save", "", "--aof-use-rdb-preamble", as_rdb,
+        "--dir", str(ours), "--aof-use-rdb-preamble", as_rdb,
         "--aof-timestamp-enabled", "yes",
     )  # fmt: skip
     client = node.connect()
@@ -505,6 +510,7 @@ def restarts(ready_node: Start, tmp_path: Path) -> Restarts:
     return Restarts(ready_node, tmp_path / "data")
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("turned_off", ["by a restart", "by CONFIG SET"])
 def test_a_later_snapshot_wins_over_an_outdated_aof(restarts: Restarts, turned_off: str) -> None:
     client = restarts.start("yes")
@@ -523,7 +529,7 @@ def test_a_later_snapshot_wins_over_an_outdated_aof(restarts: Restarts, turned_o
 
 
 def test_redis_loads_a_snapshot_that_names_an_aof(restarts: Restarts, start_redis: Start) -> None:
-    restarts.start("yes").call("SET", "key", "value")
+    restarts.start("yes", "--appendfsync", "always").call("SET", "key", "value")
     restarts.stop()
     assert b"shoal-aof" in (restarts.directory / "dump.rdb").read_bytes()
     server = start_redis("--dir", str(restarts.directory))
@@ -532,6 +538,7 @@ def test_redis_loads_a_snapshot_that_names_an_aof(restarts: Restarts, start_redi
         assert client.call("GET", "key") == b"value"
 
 
+@pytest.mark.cache_mode
 def test_a_durable_shard_keeps_the_writes_made_without_its_aof() -> None:
     config = {"min-replicas-to-acknowledge": 1, "appendonly": "yes", "save": "3600 1"}
     with Cluster(shards=1, replicas=1, config=config) as cluster:
@@ -547,6 +554,7 @@ def test_a_durable_shard_keeps_the_writes_made_without_its_aof() -> None:
             cluster.settle()
 
 
+@pytest.mark.cache_mode
 def test_an_aof_that_was_not_loaded_is_not_outdated(restarts: Restarts, start_node: Start) -> None:
     restarts.start("yes").call("SET", "key", "only in the AOF")
     restarts.kill()
@@ -565,6 +573,7 @@ def test_an_aof_that_was_not_loaded_is_not_outdated(restarts: Restarts, start_no
     assert restarts.start("yes").call("GET", "key") == b"again"
 
 
+@pytest.mark.cache_mode
 def test_the_snapshot_of_another_node_does_not_outdate_an_aof(restarts: Restarts, ready_node: Start) -> None:
     restarts.start("yes", "--save", "").call("SET", "key", "ours")
     other = ready_node("--dir", str(restarts.directory), "--save", "").connect()

@@ -17,7 +17,7 @@ from waiting import wait_until
 FORMATS = Path(__file__).parents[2] / "fixtures/formats"
 UNSHARDED = {"cluster-databases": "16", "cluster-unsharded-databases": "yes"}
 DURABLE = {
-    "cluster-enabled": "yes", "appendonly": "yes", "appendfsync": "always",
+    "cluster-enabled": "yes",
     "min-replicas-to-acknowledge": 1, "repl-diskless-sync-delay": 0,
 }  # fmt: skip
 
@@ -138,7 +138,7 @@ def test_a_later_snapshot_that_names_the_aof_does_not_stop_the_start(ready_node,
     home = shutil.copytree(FORMATS / "9d8a5afd/standalone", tmp_path / "standalone")
     for path in (home / "appendonlydir").iterdir():
         os.utime(path, (1, 1))
-    assert ready_node("--dir", str(home), "--cache", "no").connect().call("GET", "a") == b"012"
+    assert ready_node("--dir", str(home)).connect().call("GET", "a") == b"012"
 
 
 @folders_with("shard")

@@ -15,6 +15,8 @@ from redis.retry import Retry
 from held_snapshots import HELD_US
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # snapshots without an AOF
+
 DEADLINE_S = 60.0
 
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from contextlib import ExitStack
 from signal import SIGCONT, SIGSTOP
+from socket import create_connection
 
 import pytest
 from redis import Redis, RedisError
@@ -19,16 +20,18 @@ CHECK = [sys.executable, "-m", "ctl.cli", "cluster", "check", "--json", "--addr"
 
 
 class Bare:
-    def __init__(self, stack, port, home, options):
+    def __init__(self, stack, fork_node, port, home, options):
         home.mkdir(exist_ok=True)
-        self.port, self.home, self._stack = port, home, stack
-        self.command = [*OWN_SERVER, *options, "--port", str(port), "--dir", str(home)]
+        self.port, self.home, self._stack, self._fork_node = port, home, stack, fork_node
+        self.arguments = [*options, "--port", str(port), "--dir", str(home)]
         self.client = stack.enter_context(Redis(port=port, decode_responses=True))
         self.start()
 
     def start(self):
-        self._process = self._stack.enter_context(subprocess.Popen(self.command, stdout=subprocess.DEVNULL))
-        self._stack.callback(self._process.kill)
+        with open(os.devnull, "wb") as output:
+            self._process = self._fork_node(self.arguments, output=output.fileno(), directory=self.home)
+        self._stack.callback(self.kill)
+        wait_until(lambda: create_connection(("127.0.0.1", self.port)), "it listens", not_yet=OSError).close()
         wait_until(lambda: not self.client.info()["loading"], "it serves", not_yet=RedisError)
 
     def kill(self):
@@ -50,11 +53,12 @@ class Bare:
 
 
 @pytest.fixture
-def bare(tmp_path, free_port):
+def bare(tmp_path, free_port, fork_node):
     with ExitStack() as stack:
-        yield lambda *options: Bare(stack, port := free_port(), tmp_path / str(port), options)
+        yield lambda *options: Bare(stack, fork_node, port := free_port(), tmp_path / str(port), options)
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("options", "wanted"),
     [
@@ -119,7 +123,8 @@ def test_a_snapshot_that_was_put_beside_the_aof_is_not_ignored(bare):
     node.kill()
     later_s = (node.home / "appendonlydir").stat().st_mtime + 60
     os.utime(shutil.copy(other.home / "dump.rdb", node.home), (later_s, later_s))
-    ended = subprocess.run(node.command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    command = [*OWN_SERVER, *node.arguments]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     assert (ended.returncode, "Move away the one that you do not want" in ended.stdout) == (1, True)
     shutil.rmtree(node.home / "appendonlydir")
     node.start()

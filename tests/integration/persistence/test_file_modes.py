@@ -9,7 +9,7 @@ def test_snapshots_and_aofs_are_private(ready_node, tmp_path):
     (data := tmp_path / "data").mkdir()
     before = os.umask(0o022)
     try:
-        client = ready_node("--dir", str(data), "--appendonly", "yes").connect()
+        client = ready_node("--dir", str(data)).connect()
     finally:
         os.umask(before)
     client.call("SET", "secret", "value")

@@ -34,7 +34,7 @@ def test_a_file_gives_the_recorded_answers(ready_node: Callable[..., Any], tmp_p
         assert wire.call(b"DEBUG", b"DIGEST") == digest
         assert wrong_answers(name, wire.call) == []
 
-        wire.call(b"CONFIG", b"SET", b"appendonly", b"yes")
+        wire.call(b"BGREWRITEAOF")
         done = (b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0")
         wait_until(lambda: all(map(wire.call(b"INFO", b"persistence").count, done)), "the AOF is written")
         assert wire.call(b"DEBUG", b"LOADAOF") == b"+OK\r\n"

@@ -47,20 +47,20 @@ def test_nodes_conf_changes_and_grows_on_a_full_disk(node: tuple[redis.Redis, Pa
         assert f" {first + 198}\n" in (disk / "nodes.conf").read_text()
 
 
-@pytest.mark.parametrize("node", [["--cache", "no"]], indirect=True)
+@pytest.mark.parametrize("node", [[]], indirect=True, ids=["standalone"])
 def test_a_replica_outlives_a_snapshot_that_does_not_fit(node: tuple[redis.Redis, Path]) -> None:
     client, _ = node
     client.set("old", 1)
     with Cluster(shards=1, replicas=0, config={"repl-diskless-sync-delay": 0}) as cluster:
         [primary] = cluster.nodes
-        for number in range(2000):
-            primary.call("SET", number, os.urandom(1000))
+        for number in range(200):
+            primary.call("SET", number, os.urandom(10_000))
         client.replicaof("127.0.0.1", primary.port)
         wait_until(lambda: b"sync_full:2" in primary.call("INFO", "stats"), "it tries again")
     assert client.get("old") == b"1"
 
 
-@pytest.mark.parametrize("node", [["--cache", "no"]], indirect=True)
+@pytest.mark.parametrize("node", [[]], indirect=True, ids=["standalone"])
 def test_a_durable_node_shuts_down_without_room_for_a_snapshot(node: tuple[redis.Redis, Path]) -> None:
     client, disk = node
     with pytest.raises(OSError, match="No space"), (disk / "filler").open("ab") as filler:

@@ -15,7 +15,7 @@ def keep(call, argv):
 
 def test_a_handler_that_crashes_in_the_replay_stops_the_start(ready_node, start_node, tmp_path):
     (module := tmp_path / "keeper.py").write_text(MODULE)
-    options = ("--dir", str(tmp_path), "--appendonly", "yes", "--loadmodule", str(module))
+    options = ("--dir", str(tmp_path), "--loadmodule", str(module))
     node = ready_node(*options)
     assert node.connect().call("KEEP", "a") == b"OK"
     node.process.send_signal(signal.SIGTERM)

@@ -12,7 +12,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.skipif(not IS_LINUX, reason="only Linux tells where an open directory is")
 
 
-@pytest.mark.parametrize("persistence", [("--save", "3600 1"), ("--appendonly", "yes", "--save", "")])
+@pytest.mark.parametrize("persistence", [("--cache", "yes"), ()], ids=["snapshots", "AOF"])
 def test_a_node_follows_its_directory(ready_node, tmp_path, persistence):
     home, moved = tmp_path / "home", tmp_path / "moved"
     home.mkdir()
@@ -40,8 +40,8 @@ def test_a_node_follows_its_directory(ready_node, tmp_path, persistence):
 @pytest.mark.parametrize(
     ("command", "options", "success"),
     [
-        ("BGSAVE", (), "Background saving terminated with success"),
-        ("BGREWRITEAOF", ("--appendonly", "yes"), "Background AOF rewrite finished successfully"),
+        ("BGSAVE", ("--cache", "yes"), "Background saving terminated with success"),
+        ("BGREWRITEAOF", (), "Background AOF rewrite finished successfully"),
     ],
 )
 def test_a_snapshot_ends_in_the_moved_directory(ready_node, tmp_path, command, options, success):
@@ -52,6 +52,7 @@ def test_a_snapshot_ends_in_the_moved_directory(ready_node, tmp_path, command, o
         client.mset({number: bytes(1000) for number in range(200)})
         client.config_set("rdb-key-save-delay", 1_000_000)
         client.execute_command(command)
+        client.set(0, bytes(1000))  # once this is confirmed, the manifest has been replaced
         wait_until(lambda: list(home.rglob("temp-*")))
         shutil.copytree(home.rename(moved), home)
         copied = {path: path.stat().st_size for path in home.rglob("*")}
@@ -95,6 +96,7 @@ def test_the_configuration_of_a_successor_is_not_rewritten(ready_node, tmp_path)
     assert conf.read_text() == "timeout 5000\n"
 
 
+@pytest.mark.cache_mode  # it leaves no files
 def test_the_pid_file_and_socket_of_a_successor_stay(ready_node, tmp_path):
     (home := tmp_path / "home").mkdir()
     options = ("--dir", str(home), "--pidfile", "pid", "--unixsocket", "s", "--save", "")
@@ -112,7 +114,7 @@ def test_the_pid_file_and_socket_of_a_successor_stay(ready_node, tmp_path):
 
 def test_a_full_sync_spills_into_the_moved_directory(ready_node, tmp_path):
     (home := tmp_path / "home").mkdir()
-    primary = ready_node("--dir", str(home), "--repl-diskless-sync", "no", "--save", "")
+    primary = ready_node("--dir", str(home), "--repl-diskless-sync", "no")
     with Redis(port=primary.port) as client, Redis(port=ready_node().port) as replica:
         client.set("key", "kept")
         home.rename(tmp_path / "moved")

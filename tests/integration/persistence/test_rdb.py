@@ -18,6 +18,8 @@ from held_snapshots import HELD_US
 from shoal.testing.forks import Fork
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # a durable node would start from its AOF
+
 DEADLINE_S = 20.0
 FIXTURES = Path(__file__).parents[2] / "fixtures" / "rdb"
 DEBUG = ("--enable-debug-command", "yes")
@@ -203,8 +205,9 @@ def test_a_shutdown_whose_save_fails_is_abandoned_unless_forced(shoal, data: Pat
 
 
 @pytest.mark.parametrize("damage", ["cut", "flipped", "foreign"])
+@pytest.mark.parametrize("cache", ["no", "yes"], ids=["durable", "cache"])
 def test_a_damaged_file_ends_the_start_and_is_left_alone(
-    start_node, check_rdb, data: Path, damage: str
+    start_node, check_rdb, data: Path, damage: str, cache: str
 ) -> None:
     image = (FIXTURES / "redis-7.0.15.rdb").read_bytes()
     if damage == "cut":
@@ -214,7 +217,7 @@ def test_a_damaged_file_ends_the_start_and_is_left_alone(
     else:
         image = b"no database at all"
     (data / "dump.rdb").write_bytes(image)
-    node = start_node("--dir", str(data))
+    node = start_node("--dir", str(data), "--cache", cache)
     assert node.exit_status() == 1
     log = node.logged()
     assert f"{data}/dump.rdb" in log

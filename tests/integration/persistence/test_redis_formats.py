@@ -39,7 +39,7 @@ def ping(call, argv):
 )
 def test_an_index_that_cannot_be_kept_stops_the_start(start_node, ready_node, tmp_path, name, data):
     (tmp_path / name).write_bytes(data)
-    options = ("--dir", str(tmp_path), "--appendonly", "no" if name == "dump.rdb" else "yes")
+    options = ("--dir", str(tmp_path))
     node = start_node(*options)
     assert node.exit_status() == 1
     assert all(text in node.logged() for text in ("'i'", "Chinese", "rdb-skip-module-values yes"))
@@ -48,6 +48,7 @@ def test_an_index_that_cannot_be_kept_stops_the_start(start_node, ready_node, tm
     assert "is kept as" in node.logged()
 
 
+@pytest.mark.costly
 def test_the_record_for_redis_has_the_language_and_the_flags(ready_node, tmp_path):
     call = ready_node("--dir", str(tmp_path), "--loadmodule", "/opt/redisearch.so").connect().call
     texts = [arg for at in range(33) for arg in (f"t{at}", "TEXT")]
@@ -61,6 +62,7 @@ def test_the_record_for_redis_has_the_language_and_the_flags(ready_node, tmp_pat
     assert {b"french", b"NOHL", b"MAXTEXTFIELDS"} < {*read_definitions(record).indexes[0].arguments}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("version", [27, 28])
 def test_a_slot_migration_brings_indexes_or_fails(cluster_node, tmp_path, version):
     commands = encode_command(restoring(version)) * 2 + encode_command(["_FT.DICTADD", "w", "one"])

@@ -6,6 +6,8 @@ from address_space import room_of
 from held_snapshots import HELD_US
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # an AOF would need memory too
+
 ROOM_BYTES = 50 << 20
 OPTIONS = ("--save", "", "--rdbcompression", "no", "--enable-debug-command", "yes")
 
@@ -28,7 +30,14 @@ CASES = {  # each fills 80 MB, and then changes it
 }
 
 
-@pytest.mark.parametrize(("case", "workers"), [*((case, 1) for case in CASES), ("one list", 2)])
+@pytest.mark.parametrize(
+    ("case", "workers"),
+    [
+        ("encoded keys", 1),
+        ("one list", 2),
+        *(pytest.param(case, 1, marks=pytest.mark.slow) for case in CASES if case != "encoded keys"),
+    ],
+)
 def test_the_request_runs_and_the_save_starts_again(starter, case, workers):
     fill, change = CASES[case]
     node = starter.start_ready(*OPTIONS, "--worker-threads", str(workers), "--rdb-key-save-delay", HELD_US)

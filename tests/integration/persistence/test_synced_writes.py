@@ -16,7 +16,6 @@ from preloaded import DISK, cut_power, preloaded
 from shoal.testing import Error, Node, Server
 from waiting import wait_until
 
-ALWAYS = {"appendonly": "yes", "appendfsync": "always", "save": ""}
 THREADS = pytest.mark.parametrize("threads", [{}, {"worker-threads": 2}], ids=["alone", "workers"])
 NewNode = Callable[..., Node]
 
@@ -30,7 +29,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> str:
 def new_node(library: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[NewNode]:
     monkeypatch.setenv("LD_PRELOAD", library)
     with ExitStack() as stack:
-        yield lambda config=(): stack.enter_context(Node(config=ALWAYS | dict(config)))
+        yield lambda config=(): stack.enter_context(Node(config=dict(config)))
 
 
 def info(node: Server) -> dict[str, str]:
@@ -209,7 +208,7 @@ def test_a_replica_with_a_full_disk_takes_no_stream_until_it_has_space(new_node:
 
 
 def test_syncs_beside_workers_and_rewrites(ready_node: Any, threaded: list[str], tmp_path: Path) -> None:
-    arguments = ["--dir", str(tmp_path), "--appendonly", "yes", "--appendfsync", "always", *threaded]
+    arguments = ["--dir", str(tmp_path), *threaded]
     node = ready_node(*arguments, "--auto-aof-rewrite-min-size", "1kb")
 
     def count(key: str) -> None:

@@ -15,6 +15,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from every_type import FAR_MS, contents, fill
+from seeded import slow_after
 from waiting import wait_until
 
 SHOAL, REDIS, VALKEY, OLD_REDIS = "shoal", "redis-8/redis-server", "valkey-9/valkey-server", "redis-server"
@@ -30,7 +31,7 @@ def start(ready_node: Callable[..., Any], start_peer: Callable[..., Any], tmp_pa
         directory = tmp_path / f"home-{len(list(tmp_path.iterdir()))}"
         shutil.copytree(files, directory) if files else directory.mkdir()
         args = ["--dir", str(directory), "--repl-diskless-sync-delay", "0", *arguments]
-        server = ready_node(*args, "--save", "") if name == SHOAL else start_peer(name, *args)
+        server = ready_node(*args) if name == SHOAL else start_peer(name, *args)
         client = redis.Redis(port=server.port, socket_timeout=60, retry=Retry(NoBackoff(), 0))
         wait_until(lambda: client.dbsize() >= 0, "its files are loaded", not_yet=redis.BusyLoadingError)
         client.home, client.server = directory, server  # type: ignore[attr-defined]
@@ -59,6 +60,7 @@ def test_a_node_starts_from_the_files_of_the_newest(start: Start, peer: str) -> 
     assert contents(start(SHOAL, files=end(source))) == expected
 
 
+@pytest.mark.cache_mode  # a durable node would start from its AOF
 @pytest.mark.parametrize(
     ("peer", "arguments"),
     [
@@ -87,13 +89,12 @@ def test_older_servers_start_from_files_with_newer_streams(start: Start) -> None
 
 @pytest.mark.parametrize("older", [OLD_REDIS, VALKEY])
 def test_older_servers_start_from_commands_that_make_newer_streams(start: Start, older: str) -> None:
-    keeping = ("--appendonly", "yes")
-    source = start(SHOAL, *keeping, "--rdb-field-expiry", "valkey", "--aof-use-rdb-preamble", "no")
+    source = start(SHOAL, "--rdb-field-expiry", "valkey", "--aof-use-rdb-preamble", "no")
     fill(source, dialect=False, newest=True)
     source.bgrewriteaof()
     wait_until(lambda: not source.info("persistence")["aof_rewrite_in_progress"], "the base is written")
     expected = contents(source)
-    assert contents(start(older, *keeping, files=end(source))) == expected
+    assert contents(start(older, "--appendonly", "yes", files=end(source))) == expected
 
 
 def test_without_expiring_fields_everybody_starts_from_our_files(start: Start) -> None:
@@ -116,24 +117,24 @@ def test_without_expiring_fields_everybody_starts_from_our_files(start: Start) -
     ],
 )
 def test_append_only_files_go_both_ways(start: Start, peer: str, arguments: tuple[str, ...]) -> None:
-    keeping = ("--appendonly", "yes")
-    source = start(SHOAL, *keeping, *arguments)
+    source = start(SHOAL, *arguments)
     fill(source)
     source.bgrewriteaof()
     wait_until(lambda: not source.info("persistence")["aof_rewrite_in_progress"], "the base is written")
     source.set("after", "it")
     expected = contents(source)
-    theirs = start(peer, *keeping, files=end(source))
+    theirs = start(peer, "--appendonly", "yes", files=end(source))
     assert contents(theirs) == expected
     theirs.set("and", "back")
     expected = contents(theirs)
-    assert contents(start(SHOAL, *keeping, files=end(theirs))) == expected
+    assert contents(start(SHOAL, files=end(theirs))) == expected
 
 
 # --- replication
 # ------------------------------------------------------------------------------
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("older", [OLD_REDIS, VALKEY])
 def test_older_replicas_have_what_streams_gained_later(start: Start, older: str) -> None:
     """All entries, and those that were given back. A newer one beside them has the same."""
@@ -159,7 +160,7 @@ def test_older_replicas_have_what_streams_gained_later(start: Start, older: str)
         assert contents(replica) == contents(source)
 
 
-@pytest.mark.parametrize("diskless", ["yes", "no"])
+@pytest.mark.parametrize("diskless", slow_after(1, ["yes", "no"]))
 @pytest.mark.parametrize(
     ("primary", "replica"),
     [(REDIS, SHOAL), (VALKEY, SHOAL), (SHOAL, REDIS), (SHOAL, VALKEY), (SHOAL, SHOAL)],
@@ -189,6 +190,7 @@ def in_step(source: redis.Redis, target: redis.Redis) -> bool:
     )
 
 
+@pytest.mark.costly
 def test_replicas_of_both_families_at_the_same_time(start: Start) -> None:
     """Each gets a snapshot that it can read, though they wait for one together."""
     source = start(SHOAL, "--repl-diskless-sync-delay", "1", "--repl-diskless-sync-max-replicas", "3")
@@ -207,6 +209,7 @@ def test_replicas_of_both_families_at_the_same_time(start: Start) -> None:
 # ------------------------------------------------------------------------------
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("here", "there"), [(SHOAL, REDIS), (SHOAL, VALKEY), (REDIS, SHOAL), (VALKEY, SHOAL)]
 )
@@ -233,6 +236,8 @@ def vectors_of(server: redis.Redis) -> list[list[Any]]:
     ]
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode  # a durable node would start from its AOF
 def test_vector_sets_travel(start: Start) -> None:
     """By replication, writes included, in files of both kinds, and with MIGRATE."""
     rng = random.Random(1)
@@ -267,7 +272,7 @@ def test_vector_sets_travel(start: Start) -> None:
 
 
 def test_vector_sets_are_in_an_append_only_file_of_commands(start: Start) -> None:
-    keeping = ("--appendonly", "yes", "--aof-use-rdb-preamble", "no")
+    keeping = ("--aof-use-rdb-preamble", "no")
     source = start(SHOAL, *keeping)
     for number in range(50):
         source.execute_command("VADD", "v", "REDUCE", 2, "VALUES", 3, number, 1, 2, number)
@@ -277,9 +282,10 @@ def test_vector_sets_are_in_an_append_only_file_of_commands(start: Start) -> Non
     assert vectors_of(start(SHOAL, *keeping, files=end(source))) == expected
 
 
+@pytest.mark.costly
 def test_arrays_go_to_redis_and_come_back(start: Start) -> None:
     """By MIGRATE, in a snapshot, in the stream behind it, and in an append-only file that is all commands."""
-    source, theirs = start(SHOAL, "--appendonly", "yes", "--aof-use-rdb-preamble", "no"), start(REDIS)
+    source, theirs = start(SHOAL, "--aof-use-rdb-preamble", "no"), start(REDIS)
     source.execute_command("ARMSET", "a", 0, "x", 7, 1.5, 10**12, -99)
     source.execute_command("ARINSERT", "a", "last")
     expected = source.dump("a")
@@ -295,15 +301,16 @@ def test_arrays_go_to_redis_and_come_back(start: Start) -> None:
     assert theirs.migrate("127.0.0.1", source.server.port, "a", 0, 60_000) == b"OK"  # type: ignore[attr-defined]
     source.bgrewriteaof()
     wait_until(lambda: not source.info("persistence")["aof_rewrite_in_progress"], "the base is written")
-    again = start(SHOAL, "--appendonly", "yes", files=end(source))
+    again = start(SHOAL, files=end(source))
     assert again.dump("a") == expected
     assert again.execute_command("ARNEXT", "b") == 2
 
 
-@pytest.mark.parametrize("replica", [OLD_REDIS, *PEERS, SHOAL])
+@pytest.mark.costly
+@pytest.mark.parametrize("replica", slow_after(1, [OLD_REDIS, *PEERS, SHOAL]))
 def test_replicas_of_any_version_get_what_others_dumped(start: Start, replica: str) -> None:
     """A replica that cannot read a payload goes on without the key. Redis 8.8 alone keeps all of streams."""
-    primary = start(SHOAL, "--appendonly", "yes")
+    primary = start(SHOAL)
     follower = start(replica, "--replicaof", f"127.0.0.1 {primary.server.port}")  # type: ignore[attr-defined]
     dialect, newest = replica != OLD_REDIS, replica in (REDIS, SHOAL)
     for peer in (*PEERS, SHOAL):
@@ -316,4 +323,4 @@ def test_replicas_of_any_version_get_what_others_dumped(start: Start, replica: s
     expected = contents(primary)
     assert len(expected) > 80
     assert contents(follower) == expected
-    assert contents(start(SHOAL, "--appendonly", "yes", files=end(primary))) == expected
+    assert contents(start(SHOAL, files=end(primary))) == expected
