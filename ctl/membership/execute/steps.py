@@ -91,6 +91,7 @@ async def start_node(context: ChangeContext, step: Start) -> None:
         context.local = local_growth.start_node(cluster, step.address.port, step.without, step.zone)
         node = next(node for node in context.local.nodes if node.port == step.address.port)
         await wait_ready(context.local, [node], context.fleet, timeout_s=context.timeout_s)
+    await context.regain()  # nothing renews the lock while a process is being started
 
 
 async def stop_node(context: ChangeContext, step: Stop) -> None:

@@ -22,6 +22,7 @@ from ctl.changes.execute.journal.lock import (
 from ctl.core.execute.connect.call import call_each
 from ctl.core.execute.connect.fleet import Credentials, Fleet
 from ctl.errors import CtlError
+from ctl.local.execute import membership as local_growth
 from ctl.snapshot import Address
 from gossip.slots import key_slot
 from node.resp.client import TimedOut
@@ -222,6 +223,23 @@ def test_the_lock_is_released_after_its_node_was_removed(
 
     trio.run(remove)
     assert not send(new.port, f"EXISTS {KEY.decode()}")
+
+
+def test_a_lease_that_expires_while_a_node_starts_stops_no_change(
+    ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port, start_node, check = create(1, 0), local_growth.start_node, Lock.check
+    locks: list[Lock] = []
+
+    def start_slowly(*arguments: Any) -> Any:
+        send(port, f"DEL {KEY.decode()}")
+        locks[-1]._sure_until = trio.current_time()
+        return start_node(*arguments)
+
+    monkeypatch.setattr(Lock, "check", lambda lock: (locks.append(lock), check(lock)))
+    monkeypatch.setattr(local_growth, "start_node", start_slowly)
+    ctl("add-node", "--yes")
+    assert len(ctl.json("nodes")) == 2
 
 
 async def _keeper(three: Any) -> Any:
