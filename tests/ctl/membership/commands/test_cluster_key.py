@@ -1,6 +1,8 @@
 """Who joins a cluster that has a password, and what ctl says to those that cannot."""
 
+import os
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -10,17 +12,24 @@ import pytest
 from redis import Redis, RedisError
 
 from ctl.core.plan.engines import ALLOW_MIXING, BUS_PROTECTION
-from ctl.local.execute.prefork import OWN_SERVER
 from modes import WITH_A_REPLICA
 from programs import program
+from shoal.testing.forks import Fork
 from small_clusters import Create
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.guarantee
 
 PASSWORD = "secret"
 REDIS = "redis-8/redis-server"
 Start = Callable[..., int]
+# A node starts without the members' answers after a second, which is too short on a busy machine.
+PATIENT_NODE = f"""
+from node.__main__ import main
+from node.shared_settings import exchange, peers
+peers.START_TIMEOUT_S = exchange.REPLY_TIMEOUT_S = {TIMEOUT_S}
+main()
+"""
 
 
 def send(port: int, line: str) -> Any:
@@ -38,15 +47,31 @@ def bus_findings(ctl: Any) -> list[dict[str, Any]]:
 
 
 @pytest.fixture
-def start(tmp_path: Path, free_run: Callable[[int], int]) -> Iterator[Start]:
+def run_node(fork_node: Callable[..., Fork], tmp_path: Path) -> Iterator[Callable[..., Fork]]:
+    """Runs a Shoal node with these arguments until the test ends."""
+
+    def run(*arguments: str) -> Fork:
+        node = fork_node(arguments, output=output.fileno(), directory=tmp_path)
+        stack.callback(node.kill)
+        return node
+
+    with open(os.devnull, "wb") as output, ExitStack() as stack:
+        yield run
+
+
+@pytest.fixture
+def start(tmp_path: Path, free_run: Callable[[int], int], run_node: Callable[..., Fork]) -> Iterator[Start]:
     """Starts a node with the password and without a configuration file, and returns its port."""
 
-    def one(*options: str, server: tuple[str, ...] = OWN_SERVER) -> int:
+    def one(*options: str, server: tuple[str, ...] = ()) -> int:
         port = free_run(1)
         (home := tmp_path / str(port)).mkdir()
         own = f"--port {port} --cluster-enabled yes --dir {home} --requirepass {PASSWORD}".split()
-        process = stack.enter_context(subprocess.Popen([*server, *own, *options], stdout=subprocess.DEVNULL))
-        stack.callback(process.kill)
+        if server:
+            process = subprocess.Popen([*server, *own, *options], stdout=subprocess.DEVNULL)
+            stack.callback(stack.enter_context(process).kill)
+        else:
+            run_node(*own, *options)
         wait_until(lambda: send(port, "PING"), "the node answers", not_yet=RedisError)
         return port
 
@@ -79,7 +104,7 @@ def test_a_new_node_with_another_password_is_named(ctl: Any, create: Create, sta
 
 @pytest.mark.parametrize("has_former_key", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(
-    ctl: Any, create: Create, has_former_key: bool
+    ctl: Any, create: Create, run_node: Callable[..., Fork], has_former_key: bool
 ) -> None:
     port = create(3, 2, "--password", PASSWORD)
     home, key = ctl.directory / str(port + 1), send(port, "CLUSTER KEY")
@@ -92,23 +117,21 @@ def test_a_node_that_has_lost_the_key_does_not_serve_with_a_former_password(
     if not has_former_key:
         (home / "nodes.conf.settings").unlink()
     (home / "node.conf").write_text(conf)
-    ended = subprocess.run(
-        [*OWN_SERVER, home / "node.conf", "--logfile", ""], capture_output=True, timeout=60
-    )
+    command = [sys.executable, "-c", PATIENT_NODE, home / "node.conf", "--logfile", ""]
+    ended = subprocess.run(command, capture_output=True, timeout=2 * TIMEOUT_S)
     assert ended.returncode == 1
     assert b"Put such a password into its configuration" in ended.stdout
     assert b"Server initialized" not in ended.stdout
 
     if has_former_key:  # alone it cannot tell, but it must not keep the others from starting
         ctl("stop")
-        with subprocess.Popen([*OWN_SERVER, home / "node.conf"], stdout=subprocess.DEVNULL) as stale:
-            try:
-                wait_until(lambda: send(port + 1, "PING"), "it runs", not_yet=RedisError)
-                ctl("start", str(port), "--timeout", "0.1", status=None)
-                with Redis(port=port, password="present") as healthy:
-                    wait_until(healthy.ping, "a healthy node starts beside it", not_yet=RedisError)
-            finally:
-                stale.kill()
+        stale = run_node(str(home / "node.conf"))
+        wait_until(lambda: send(port + 1, "PING"), "it runs", not_yet=RedisError)
+        ctl("start", str(port), "--timeout", "0.1", status=None)
+        with Redis(port=port, password="present") as healthy:
+            wait_until(healthy.ping, "a healthy node starts beside it", not_yet=RedisError)
+        stale.kill()
+        stale.wait()
 
     (home / "node.conf").write_text(conf.replace(PASSWORD, "present"))
     ctl("start")
@@ -133,6 +156,7 @@ def test_deleted_users_make_no_later_change_larger(create: Create) -> None:
 
     send(port, "ACL DELUSER " + " ".join(f"gone-{number}" for number in range(5000)))
     send(port, "ACL SETUSER former on >former +@all")
+    wait_until(lambda: "former" in send(port + 1, "ACL USERS"), "the replica has all entries")
     key, before = send(port, "CLUSTER KEY"), traffic()
     send(port, "ACL DELUSER former")
     wait_until(lambda: send(port, "CLUSTER KEY") == send(port + 1, "CLUSTER KEY") != key, "the key is new")

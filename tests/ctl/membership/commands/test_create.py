@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -174,6 +175,7 @@ def test_busy_default_ports_are_reported_and_others_chosen(
     assert document["notes"] == [
         f"In use: {taken} (or its bus port). The nodes get {taken + 1} to {taken + 1} instead.",
         "Fewer than three primaries: if one fails, no majority is left to elect its replica.",
+        f"{redis_server_path} has no durable mode, so this is a cache: it can lose acknowledged writes.",
     ]
 
 
@@ -316,6 +318,7 @@ def test_if_missing_names_the_remedy_for_a_lost_volume(ctl: Any) -> None:
         lost.kill()
         cluster.settle()
         (lost.directory / "nodes.conf").unlink()
+        shutil.rmtree(lost.directory / "appendonlydir")
         lost.restart()
         wait_until(
             lambda: all(

@@ -9,7 +9,8 @@ from redis import Redis, ResponseError
 from programs import program
 from small_clusters import SETSLOT, Create, half_move, send
 
-pytestmark = pytest.mark.guarantee
+# With an AOF, ctl trusts no idle time in the first minute after a start.
+pytestmark = [pytest.mark.costly, pytest.mark.cache_mode]
 
 LRU = "--node-option=maxmemory-policy=allkeys-lru"
 FIX = ("fix", "--keep=newer", "--patience=0", "--yes")

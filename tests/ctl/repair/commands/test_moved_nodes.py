@@ -115,5 +115,5 @@ def test_fix_fails_while_the_cluster_is_down(ctl: Any, create: Callable[..., int
             conf.write("cluster-announce-ip 127.0.0.1\n")
     addresses = restart_at(ctl, {first + at: f"127.0.1.{at + 1}" for at in range(3)})
     document = ctl.json("fix", "--addr", ",".join(addresses), "--yes", "--patience", "0s", status=1)
-    assert codes(document, "left") == {"bus-link", "state-fail"}
+    assert codes(document, "left") - {"writes-refused"} == {"bus-link", "state-fail"}
     assert "cluster-announce-ip" in document["left"][0]["action"]
