@@ -151,7 +151,8 @@ def test_the_clusters_of_shoal_testing(config, state):
 
 @pytest.mark.needs("redis-cli")
 def test_a_cluster_that_redis_cli_creates_loses_nothing_and_can_shrink(bare):
-    nodes = {node.port: node for node in [bare("--cluster-enabled", "yes") for _ in range(6)]}
+    patient = ("--min-replicas-acknowledge-timeout", "60000")  # the voters may be slow to drop a replica
+    nodes = {node.port: node for node in [bare("--cluster-enabled", "yes", *patient) for _ in range(6)]}
     addresses = [f"127.0.0.1:{port}" for port in nodes]
     create = [
         program("redis-cli"),
