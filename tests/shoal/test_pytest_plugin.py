@@ -30,6 +30,7 @@ def test_a_stopped_node_is_started_again(shoal_node, round):
 """
 
 
+@pytest.mark.slow
 def test_the_fixtures_work_under_xdist_and_leave_nothing(tmp_path: Path) -> None:
     temporary = tmp_path / "temporary"
     temporary.mkdir()

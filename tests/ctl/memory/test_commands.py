@@ -22,6 +22,7 @@ from ctl.memory import execute as memory
 from ctl.memory.plan import MemoryScan, NodeScan, ScannedKey
 from json_documents import document
 from programs import program
+from seeded import slow_after
 
 pytestmark = pytest.mark.costly
 
@@ -30,7 +31,7 @@ HOSTILE = b"[red]\x1b[2J\n\xff<b>:{b}"
 ESCAPED = r"[red]\x1b[2J\n\xff<b>:"
 
 
-@pytest.fixture(scope="module", params=["shoal", *SERVERS])
+@pytest.fixture(scope="module", params=slow_after(1, ["shoal", *SERVERS]))
 def pair(request: pytest.FixtureRequest, shared_ctl: Any, free_run: Callable[[int], int]) -> Iterator[Any]:
     """The tag {b} belongs to the first node, {a} to the second."""
     server = ["--server", program(SERVERS[request.param])] if request.param in SERVERS else []

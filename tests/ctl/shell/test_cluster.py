@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from programs import server_program
+from seeded import slow_after
 from shoal.testing import Cluster
 
 pytestmark = pytest.mark.costly
@@ -13,7 +14,7 @@ pytestmark = pytest.mark.costly
 PEERS = ("redis-server", "redis-8/redis-server", "valkey-9/valkey-server")
 
 
-@pytest.fixture(scope="module", params=["shoal", *PEERS])
+@pytest.fixture(scope="module", params=slow_after(1, ["shoal", *PEERS]))
 def started(request):
     config = {"cluster-node-timeout": 60_000, "notify-keyspace-events": "E$"}
     with Cluster(replicas=0, server=server_program(request.param), config=config) as cluster:

@@ -125,6 +125,7 @@ def test_logging_in_and_shutting_down(shell):
     assert "connection refused" in shell(address, "PING", status=3).stderr
 
 
+@pytest.mark.slow
 def test_a_closed_pipe_and_ctrl_c_end_it_quietly(piped, shoal_node):
     closed, interrupted = piped(shoal_node.url), piped(shoal_node.url)
     closed.process.stdout.close()
@@ -140,6 +141,7 @@ def test_call_points_to_the_shell(shoal_cluster):
     assert "`ctl shell`" in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "option"),
     [

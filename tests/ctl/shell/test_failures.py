@@ -10,6 +10,7 @@ from waiting import TIMEOUT_S, wait_until
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 def test_a_new_node_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_cluster):
     first, second = (shoal_cluster.start_node() for _ in range(2))
     member = shoal_cluster.primary_of("a")
@@ -22,6 +23,7 @@ def test_a_new_node_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_c
     assert shell.replies(f"{first.address},{second.address}", "DBSIZE", "--node", first.address) == [0]
 
 
+@pytest.mark.slow
 def test_a_single_server_among_the_seeds_does_not_pass_for_the_cluster(shell, shoal_cluster):
     member = shoal_cluster.primary_of("a")
     member.call("SET", "a", 1)
@@ -55,6 +57,7 @@ def test_a_session_survives_a_failover(piped, shoal_cluster):
     assert b"messages may be missed" in subscriber.process.stderr.readline()
 
 
+@pytest.mark.slow
 def test_a_transaction_waits_for_the_owner_of_its_keys(piped):
     config = {"cluster-replica-no-failover": "yes", "cluster-require-full-coverage": "no"}
     with Cluster(config=config) as cluster:
@@ -67,6 +70,7 @@ def test_a_transaction_waits_for_the_owner_of_its_keys(piped):
         assert [session.read(), *session("EXEC")] == ["QUEUED", [1]]
 
 
+@pytest.mark.slow
 def test_a_slot_moves_before_exec(piped, shoal_cluster):
     plain, watching = piped(shoal_cluster.url), piped(shoal_cluster.url)
     plain(";".join(f"SET k{number} v" for number in range(100)))
@@ -78,6 +82,7 @@ def test_a_slot_moves_before_exec(piped, shoal_cluster):
     assert plain(f"EXEC; SCAN {cursor}") == [[1, 2], "-ERR"]
 
 
+@pytest.mark.slow
 def test_sessions_with_an_outdated_slot_map(piped, shoal_cluster):
     writing, counting = piped(shoal_cluster.url), piped(shoal_cluster.url)
     slot, former, owner = shoal_cluster.slot_of("a"), *map(shoal_cluster.primary_of, "ab")
@@ -95,6 +100,7 @@ def test_sessions_with_an_outdated_slot_map(piped, shoal_cluster):
     former.call("CLUSTER", "SETSLOT", slot, "STABLE")
 
 
+@pytest.mark.slow
 def test_a_scan_notices_a_slot_that_left_and_returned(shell, shoal_cluster):
     script = ";".join(f"SET {{a}}{number} v" for number in range(100))
     cursor, _ = shell.replies(shoal_cluster.url, f"{script}; SCAN 0")[-1]
@@ -114,6 +120,7 @@ def test_a_flush_is_unconfirmed_if_a_slot_starts_to_move(piped, shoal_cluster):
     target.call("CLUSTER", "SETSLOT", slot, "STABLE")
 
 
+@pytest.mark.slow
 def test_wait_ignores_a_witness_and_recovers_from_a_failover(piped):
     with Cluster(shards=1, replicas=1, witness=True) as cluster:
         session = piped(cluster.url)
@@ -145,6 +152,7 @@ def test_no_shard_is_flushed_while_one_is_down(shell, shoal_cluster):
     assert survivor.call("DBSIZE") == 1
 
 
+@pytest.mark.slow
 def test_a_change_of_users_or_settings_names_a_failed_replica(shell, shoal_cluster):
     primary, [replica] = shoal_cluster.primary_of("a"), shoal_cluster.replicas_of("a")
     replica.kill()
@@ -154,6 +162,7 @@ def test_a_change_of_users_or_settings_names_a_failed_replica(shell, shoal_clust
     assert shell.replies(primary.url, "CONFIG GET timeout") == [["timeout", "500"]]
 
 
+@pytest.mark.slow
 def test_a_read_leaves_a_hanging_primary(piped, shoal_cluster):
     session, counting = piped(shoal_cluster.url), piped(shoal_cluster.url)
     assert counting("DBSIZE") == [0]
@@ -172,6 +181,7 @@ def test_sentinels_lead_to_the_new_primary(piped, shoal_sentinel):
     assert session("INCR n") == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["FLUSHALL", "DEL k"])
 def test_a_session_sends_nothing_to_another_single_server(piped, line):
     with Node() as node:
@@ -221,6 +231,7 @@ def test_a_script_that_logs_in_reaches_every_shard(shell):
         assert shell.replies(cluster.nodes[0].address, "AUTH secret; GET a; GET b") == ["OK", None, None]
 
 
+@pytest.mark.slow
 def test_a_user_without_cluster_commands_is_told_of_another_server(piped):
     with Cluster(shards=2, replicas=0) as cluster:
         for node in cluster.nodes:

@@ -11,7 +11,7 @@ from node.base.quoting import quote
 from random_commands import Generator
 from random_commands.table import FAMILIES
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.slow
 
 LEFT_OUT = re.compile(rb"EVAL|FCALL|MULTI|WATCH|SELECT|SWAPDB|MOVE|COPY|SORT|CONFIG").match
 """A cluster may refuse these in part, or they would outlast the test."""

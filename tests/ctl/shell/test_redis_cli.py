@@ -44,7 +44,7 @@ def test_the_same_line_prints_the_same(node, line):
     assert sorted(run(line).split("\n")) == sorted(subprocess.check_output(command, text=True).split("\n"))
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_they_override_the_environment(node, shoal_cluster):
     for variables in (
         {"SHOAL_ADDR": shoal_cluster.url, "SHOAL_PASSWORD": "wrong"},

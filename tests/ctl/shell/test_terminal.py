@@ -35,6 +35,7 @@ def test_editing_and_replies(terminal, shoal_cluster):
     assert shell.status() == 0
 
 
+@pytest.mark.slow
 def test_ctrl_c_returns_to_the_prompt(terminal, shoal_node):
     shell = terminal(shoal_node.url, "--db", "2")
     shell.enter("SET k kept")
@@ -87,12 +88,14 @@ def test_the_history_is_private_and_has_no_secrets(terminal, shoal_node, tmp_pat
     assert "(integer) 2" in later.enter("")
 
 
+@pytest.mark.slow
 def test_an_unusable_history_is_only_a_warning(terminal, shoal_node, tmp_path):
     shell = terminal(shoal_node.url, SHOAL_HISTORY=str(tmp_path))
     shell.expect("cannot keep the history")
     assert "PONG" in shell.enter("PING")
 
 
+@pytest.mark.slow
 def test_a_history_that_links_to_a_special_file_is_not_opened(terminal, shoal_node, tmp_path):
     os.mkfifo(fifo := tmp_path / "fifo")
     fifo.chmod(0o666)

@@ -70,6 +70,7 @@ def names(folder: Path) -> list[str]:
     return [each.name for each in series.read_all(folder)[0]]
 
 
+@pytest.mark.slow
 def test_a_flush_on_the_first_day_can_be_undone(
     ctl: Any, source: Server, target: Server, tmp_path: Path
 ) -> None:
@@ -173,6 +174,7 @@ def test_a_full_disk_hides_no_damage(
         assert f"{name} is damaged" in ctl("backup", "--verify", str(where), status=1)
 
 
+@pytest.mark.slow
 def test_stored_changes_are_restored_from_a_full_disk(
     ctl: Any, source: Server, target: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -235,6 +237,7 @@ def archive_while(
     trio.run(run)
 
 
+@pytest.mark.slow
 def test_an_archiver_starts_and_prunes_on_a_full_disk(
     ctl: Any, source: Server, target: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -258,6 +261,7 @@ def test_an_archiver_starts_and_prunes_on_a_full_disk(
     assert target.call("GET", "key") == b"new"
 
 
+@pytest.mark.slow
 def test_a_clock_that_is_ahead_for_a_moment_costs_nothing(
     ctl: Any, source: Server, target: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -281,6 +285,7 @@ def test_a_clock_that_is_ahead_for_a_moment_costs_nothing(
     assert ctl.json("history", str(folder))["periods"][-1]["to"] < as_argument(now_ms() + 1000)
 
 
+@pytest.mark.slow
 def test_times_are_ambiguous_if_the_clock_was_wrong_from_the_start(
     ctl: Any, source: Server, target: Server, tmp_path: Path
 ) -> None:
@@ -303,6 +308,7 @@ def test_times_are_ambiguous_if_the_clock_was_wrong_from_the_start(
     assert target.call("GET", "key") == b"value"
 
 
+@pytest.mark.slow
 def test_a_backup_closes_the_gap_of_a_damaged_segment(
     ctl: Any, source: Server, target: Server, tmp_path: Path
 ) -> None:
@@ -329,6 +335,7 @@ def limits_of(node: Server) -> dict[str, str]:
         return {name: client.config_get(name)[name] for name in LIMITS}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path: Path, server: str) -> None:
     parts, backup = [random.randbytes(100_000) for _ in range(15)], tmp_path / "backup"
@@ -363,6 +370,7 @@ def test_values_above_the_limits_of_a_request(ctl: Any, source: Server, tmp_path
             assert node.call("TYPE", "list") == kind
 
 
+@pytest.mark.slow
 def test_a_value_above_the_limits_reaches_replica_aof_and_archive(
     ctl: Any, source: Server, target: Server, tmp_path: Path
 ) -> None:
@@ -487,9 +495,12 @@ def test_the_clusters_clock_decides_which_keys_have_expired(
     assert target.call("GET", "key") == b"value"
 
 
-@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.guarantee
+@pytest.mark.parametrize(
+    ("workers", "cuts"), [(1, 2), *(pytest.param(workers, 6, marks=pytest.mark.slow) for workers in (1, 2))]
+)
 def test_no_cut_goes_through_a_transaction_across_shards(
-    ctl: Any, target: Server, tmp_path: Path, workers: int
+    ctl: Any, target: Server, tmp_path: Path, workers: int, cuts: int
 ) -> None:
     def transfer() -> None:
         with Redis(cluster.nodes[0].host, cluster.proxy_port) as client:
@@ -506,13 +517,13 @@ def test_no_cut_goes_through_a_transaction_across_shards(
         client.start()
         try:
             wait_until(lambda: cluster.primary_of("a").call("GET", "a"))
-            for number in range(6):
+            for number in range(cuts):
                 backup, options = tmp_path / str(number), ["--from-replicas"] * (number % 2)
                 with LoadMeter(tmp_path) as load:
                     taken = ctl.json("backup", str(backup), *seed, *options, status=None)
                 assert load.may_outlast_fences if taken["is_inexact"] else len(restored(backup)) == 1, taken
             with Archiver(tmp_path / "backups", *seed) as running:
-                moments = [running.moment() for _ in range(4)]
+                moments = [running.moment() for _ in range(cuts)]
         finally:
             done.set()
             client.join()
@@ -520,6 +531,7 @@ def test_no_cut_goes_through_a_transaction_across_shards(
         assert len(restored(running.folder, "--at", as_argument(moment))) == 1
 
 
+@pytest.mark.guarantee
 def test_a_fence_holds_back_transactions_until_its_lease_ends() -> None:
     with Cluster(shards=2, replicas=0, proxy=True) as cluster:
         holder = raw_client(cluster.nodes[1])

@@ -15,6 +15,7 @@ from archiving import Archiver, as_argument
 from connections import raw_client, redis_client
 from gossip.slots import key_slot
 from programs import server_program
+from seeded import slow_after
 from shoal.testing import Cluster, Server
 from waiting import TIMEOUT_S, standing_still, wait_until
 
@@ -93,7 +94,9 @@ def take_over(replica: Server) -> None:
     wait_until(lambda: info(replica)["role"] == "master")
 
 
-def test_planned_failovers_and_restarts_need_no_snapshot(follow: Follow) -> None:
+@pytest.mark.guarantee
+def test_planned_failovers_and_restarts_of_the_archiver_need_no_snapshot(follow: Follow) -> None:
+    """A primary that restarts from its AOF has a new replication ID, so that does need one."""
     it = follow(replicas=1)
     primary = it.cluster.failover(it.cluster.nodes[0])
     it.write()
@@ -102,11 +105,23 @@ def test_planned_failovers_and_restarts_need_no_snapshot(follow: Follow) -> None
     it.write()
     it.archiver.start()
     it.expect(3)
+    assert not it.events("snapshot")
     it.cluster.nodes[0].kill()
     primary.restart()
     it.cluster.heal()
     it.write()
     it.expect(4)
+    assert len(it.events("backup")) == 1
+
+
+@pytest.mark.cache_mode
+def test_a_primary_that_restarts_from_its_rdb_needs_no_snapshot(follow: Follow) -> None:
+    it = follow()
+    it.expect(1)
+    it.cluster.nodes[0].restart()
+    it.cluster.heal()
+    it.write()
+    it.expect(2)
     assert len(it.events("backup")) == 1
     assert not it.events("snapshot")
 
@@ -127,6 +142,7 @@ def test_writes_that_a_failover_loses_exist_only_before_it(follow: Follow) -> No
     assert not it.events("snapshot")
 
 
+@pytest.mark.slow
 def test_a_flush_that_a_failover_has_lost_is_not_offered(follow: Follow) -> None:
     it = follow(replicas=1)
     primary, replica = it.cluster.nodes
@@ -167,6 +183,7 @@ def test_missed_writes_are_a_gap_that_a_snapshot_closes(follow: Follow) -> None:
     assert sum("were missed" in each["reason"] for each in it.events("gap")) == 2
 
 
+@pytest.mark.slow
 def test_a_moment_at_which_shards_swap_slots_has_all_keys(follow: Follow) -> None:
     it = follow(shards=2)
     first, second = it.cluster.nodes
@@ -177,6 +194,7 @@ def test_a_moment_at_which_shards_swap_slots_has_all_keys(follow: Follow) -> Non
     it.expect(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", *PEERS])
 def test_it_outlives_its_only_seed(follow: Follow, server: str) -> None:
     it = follow(server=server)
@@ -192,7 +210,7 @@ def test_it_outlives_its_only_seed(follow: Follow, server: str) -> None:
     assert not it.events("snapshot")
 
 
-@pytest.mark.parametrize("server", ["shoal", *PEERS])
+@pytest.mark.parametrize("server", slow_after(1, ["shoal", *PEERS]))
 def test_its_link_is_not_taken_for_a_replica(follow: Follow, server: str) -> None:
     it = follow(replicas=1, server=server)
     primary, replica = it.cluster.nodes
@@ -213,6 +231,7 @@ def test_its_link_is_not_taken_for_a_replica(follow: Follow, server: str) -> Non
         client.call("SHUTDOWN")
 
 
+@pytest.mark.slow
 def test_a_frozen_archiver_does_not_delay_a_shutdown(follow: Follow) -> None:
     it = follow()
     with standing_still(it.archiver.process.pid):
@@ -222,6 +241,7 @@ def test_a_frozen_archiver_does_not_delay_a_shutdown(follow: Follow) -> None:
     it.expect(2)
 
 
+@pytest.mark.slow
 def test_backups_come_from_replicas_and_are_tested_and_removed(follow: Follow) -> None:
     it = follow("--from-replicas", "--test-restore", "--every", "1s", "--keep-last", "1", replicas=1)
     [backup, *_] = wait_until(
@@ -233,6 +253,7 @@ def test_backups_come_from_replicas_and_are_tested_and_removed(follow: Follow) -
     it.expect(2, it.archiver.index().periods[-1].last_ms)
 
 
+@pytest.mark.slow
 def test_backups_go_on_after_an_installation_has_replaced_ctl(
     follow: Follow, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -245,6 +266,7 @@ def test_backups_go_on_after_an_installation_has_replaced_ctl(
     assert "failed" not in followed.archiver.output
 
 
+@pytest.mark.slow
 def test_a_setting_that_a_replay_depends_on_causes_a_backup(follow: Follow) -> None:
     it = follow()
     it.archiver.stop()

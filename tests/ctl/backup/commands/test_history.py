@@ -55,6 +55,7 @@ def paste(ctl, cluster, output):
     ctl(*map(os.fsdecode, words.split(b"\0")[2:-1]), "--addr", cluster.nodes[0].address, "--yes")
 
 
+@pytest.mark.slow
 def test_only_commands_that_write_the_key_are_listed(ctl, cluster, archiver):
     listed = [
         "MSET {k}a 1 k 2", "RENAME k {k}b", "COPY {k}b k", "SUNIONSTORE k {k}set", "SMOVE {k}set k 1",
@@ -79,6 +80,7 @@ def test_only_commands_that_write_the_key_are_listed(ctl, cluster, archiver):
     assert lines(history(ctl, archiver, "--key", "k", "--db", "1")) == ["MOVE k 1", "FLUSHDB"]
 
 
+@pytest.mark.slow
 def test_compactions_are_said_to_be_missing(ctl, cluster, archiver):
     send(cluster.primary_of("t"), "TS.CREATE {t}sum", "SET t 1")
     assert history(ctl, archiver, "--key", "t")["notes"] == []
@@ -116,6 +118,7 @@ def test_a_flush_of_the_cluster_is_one_line_and_can_be_undone(ctl, cluster, arch
     assert cluster.primary_of("kept").call("GET", "kept") == b"1"
 
 
+@pytest.mark.slow
 def test_a_slot_flush_is_listed_and_can_be_undone(ctl, cluster, archiver):
     node, slot = cluster.primary_of("kept"), cluster.slot_of("kept")
     node.call("SET", "kept", "2")
@@ -128,6 +131,7 @@ def test_a_slot_flush_is_listed_and_can_be_undone(ctl, cluster, archiver):
     assert node.call("GET", "kept") == b"2"
 
 
+@pytest.mark.slow
 def test_the_database_is_known_after_a_snapshot_and_a_failover(ctl, cluster, tmp_path):
     send(cluster.primary_of("n"), "SELECT 2", "SET n 1", "WAIT 1 0")
     with Archiver(tmp_path / "backups", "--addr", cluster.nodes[0].address) as archiver:
@@ -139,6 +143,7 @@ def test_the_database_is_known_after_a_snapshot_and_a_failover(ctl, cluster, tmp
         assert lines(history(ctl, archiver, "--key", "n", "--db", "2")) == ["SET n 2", "SET n 3"]
 
 
+@pytest.mark.slow
 def test_a_history_spans_backups(ctl, cluster, tmp_path, monkeypatch):
     monkeypatch.setattr("ctl.backup.execute.archive.history.MARGIN_MS", 0)
     with Archiver(tmp_path / "backups", "--addr", cluster.nodes[0].address, "--every", "2s") as archiver:
@@ -157,6 +162,7 @@ def test_a_history_spans_backups(ctl, cluster, tmp_path, monkeypatch):
     assert trio.run(latest_flush).after_ms <= written_ms
 
 
+@pytest.mark.slow
 def test_a_renamed_flush_is_found_in_a_store_and_undone(ctl, tmp_path):
     stored = f'{tmp_path}/store/"$BACKUP_NAME"'
     with Cluster(shards=1, replicas=0, config={"rename-command": "FLUSHALL WIPE"}) as cluster:
@@ -175,6 +181,7 @@ def test_a_renamed_flush_is_found_in_a_store_and_undone(ctl, tmp_path):
         assert node.call("GET", "k") == b"1"
 
 
+@pytest.mark.slow
 def test_gaps_are_stated(ctl, cluster, archiver):
     archiver.stop()
     cluster.primary_of("k").call("SET", "k", "missed")
@@ -190,6 +197,7 @@ def test_gaps_are_stated(ctl, cluster, archiver):
     assert f"commands may be missing: {gap['reason']})\n{gap['from']}  SET k missed" in output
 
 
+@pytest.mark.slow
 def test_damage_is_an_error_and_not_a_shorter_list(ctl, archiver):
     archiver.stop()
     segment = sorted(archiver.folder.glob("changes/*.log"))[-2]
@@ -197,6 +205,7 @@ def test_damage_is_an_error_and_not_a_shorter_list(ctl, archiver):
     assert segment.name in str(ctl.json("history", str(archiver.folder), "--flushes", status=1)["error"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", "redis-8/redis-server", "valkey-9/valkey-server"])
 def test_slot_migrations_are_not_changes(ctl, tmp_path, server):
     with Cluster(shards=3, replicas=0, server=server_program(server)) as cluster:

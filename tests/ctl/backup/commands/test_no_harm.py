@@ -185,6 +185,7 @@ def test_an_emptied_database_is_a_loss(ctl: Any, source: Server, folder: Path) -
     assert good in names(folder)
 
 
+@pytest.mark.slow
 def test_daily_retention_keeps_the_changes_of_the_first_day(ctl: Any, source: Server, folder: Path) -> None:
     with Archiver(folder, "--addr", source.address, "--keep-daily", 7, "--every", "0.5s") as running:
         source.call("FLUSHALL")
@@ -234,6 +235,7 @@ def test_a_restore_says_that_the_keys_at_risk_are_another_clusters(
         assert ("another cluster" in restore(ctl, node, folder, "--replace")) == warns
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("write", "options"),
     [
@@ -271,6 +273,7 @@ def test_the_lock_of_another_ctl_does_not_fail_a_restore_test(ctl: Any, source: 
     back_up(ctl, source, folder, "--test-restore")
 
 
+@pytest.mark.guarantee
 def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
     ctl: Any, other: Server, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -295,6 +298,7 @@ def test_a_backup_that_may_split_a_transaction_fails_and_replaces_no_exact_one(
     ctl("backup", "--list", str(folder), "--max-age", "1d", status=1)
 
 
+@pytest.mark.guarantee
 def test_a_backup_of_a_primary_that_awaits_its_election_fails_and_replaces_none(
     ctl: Any, folder: Path
 ) -> None:
@@ -420,6 +424,7 @@ def test_latest_is_refused_if_the_store_has_later_changes(
     assert "is not the latest" in restore(ctl, source, copy, "--at", "latest", "--replace", status=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("refused", ["*.log", "*.rdb"])
 def test_an_archiver_fails_if_it_leaves_the_store_behind(source: Server, folder: Path, refused: str) -> None:
     command = f"case $BACKUP_NAME in {refused}) exit 1; esac"
@@ -428,6 +433,7 @@ def test_an_archiver_fails_if_it_leaves_the_store_behind(source: Server, folder:
     assert "cannot be restored from the store" in running.output
 
 
+@pytest.mark.slow
 def test_an_archiver_gives_a_new_store_a_backup(ctl: Any, source: Server, folder: Path, store: Path) -> None:
     options = ("--addr", source.address, "--store-every", "1s")
     with Archiver(folder, *options) as running:
@@ -570,6 +576,7 @@ def test_a_backup_is_not_recorded_on_another_cluster(
         assert node.call("CONFIG", "GET", "cluster-last-backup") == before
 
 
+@pytest.mark.slow
 def test_a_flush_that_is_read_from_a_promoted_replica_keeps_its_database(ctl: Any, folder: Path) -> None:
     with Cluster(shards=1, replicas=1, config={"cluster-databases": 2}) as cluster:
         primary, [replica] = cluster.primary_of("key"), cluster.replicas_of("key")
@@ -589,6 +596,7 @@ def test_a_flush_that_is_read_from_a_promoted_replica_keeps_its_database(ctl: An
         assert "1 key written" in restore(ctl, replica, folder, "--before-flush", "--skip-existing")
 
 
+@pytest.mark.slow
 def test_the_archive_of_a_rebuilt_cluster_names_the_earlier_backups(
     ctl: Any, source: Server, other: Server, folder: Path
 ) -> None:
@@ -598,6 +606,7 @@ def test_the_archive_of_a_rebuilt_cluster_names_the_earlier_backups(
     assert f"another cluster, up to {earlier}" in restore(ctl, other, folder, "--at", "latest")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("store")
 def test_a_folder_does_not_hide_the_other_archives_in_its_store(
     ctl: Any, source: Server, folder: Path
@@ -643,6 +652,7 @@ def test_a_link_to_a_backup_is_no_other_backup(ctl: Any, source: Server, folder:
     restore(ctl, source, folder / old, "--replace")
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("is_stored", [False, True])
 def test_after_a_loss_only_an_intact_backup_replaces_the_earlier_ones(
     ctl: Any, source: Server, folder: Path, store: Path, is_stored: bool
@@ -667,6 +677,7 @@ def test_a_check_that_is_at_fault_does_not_cost_the_tested_backup(
     assert tested in names(folder)
 
 
+@pytest.mark.slow
 def test_changes_expire_though_they_outlast_the_retained_backups(source: Server, folder: Path) -> None:
     options = ("--addr", source.address, "--keep-last", 1, "--keep-changes", "3s", "--every", "0.5s")
     with Archiver(folder, *options):

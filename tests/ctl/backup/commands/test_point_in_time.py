@@ -23,6 +23,7 @@ from ctl.backup.plan.archive.times import format_time
 from ctl.snapshot import parse_info
 from gossip.slots import database_slot, key_slot
 from programs import server_program
+from seeded import slow_after
 from shoal.testing import Cluster
 from waiting import wait_until
 
@@ -128,6 +129,7 @@ def restore(ctl: Any, target: Cluster, tmp_path: Path, monkeypatch: pytest.Monke
     return restore
 
 
+@pytest.mark.guarantee
 def test_a_moment_has_all_earlier_writes_and_no_later_ones(
     source: Source, target: Cluster, restore: Restore
 ) -> None:
@@ -160,7 +162,8 @@ def test_a_moment_has_all_earlier_writes_and_no_later_ones(
     assert source.cluster.nodes[0].call("FCALL", "version", 0) == 2
 
 
-@pytest.mark.parametrize("server", ["shoal", REDIS_8, VALKEY])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("server", slow_after(1, ["shoal", REDIS_8, VALKEY]))
 def test_nothing_expires_during_the_replay(server: str, tmp_path: Path, restore: Restore) -> None:
     with two_shards(server) as cluster, archived(cluster, tmp_path) as source:
         node, far_ms = cluster.primary_of("b"), now_ms() + 10**9
@@ -185,7 +188,8 @@ def test_nothing_expires_during_the_replay(server: str, tmp_path: Path, restore:
         wait_until(lambda: node.call("DBSIZE") == 2, "the emptied hash is gone")
 
 
-@pytest.mark.parametrize("server", ["shoal", REDIS_7, REDIS_8, VALKEY])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("server", slow_after(1, ["shoal", REDIS_7, REDIS_8, VALKEY]))
 def test_slots_leave_and_come_back(server: str, tmp_path: Path, target: Cluster, restore: Restore) -> None:
     with two_shards(server) as cluster, archived(cluster, tmp_path) as source:
         home, away = cluster.primary_of("b"), cluster.primary_of("a")
@@ -206,6 +210,7 @@ def test_slots_leave_and_come_back(server: str, tmp_path: Path, target: Cluster,
         assert content(cluster) == {"b": "1 2 3"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", [REDIS_8, VALKEY])
 def test_a_group_claims_too_many_entries(
     server: str, tmp_path: Path, target: Cluster, restore: Restore
@@ -234,6 +239,7 @@ def finish_migration(cluster: Cluster) -> None:
     cluster.settle()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", VALKEY])
 def test_a_migration_fails_and_is_retried(
     server: str, tmp_path: Path, target: Cluster, restore: Restore
@@ -256,6 +262,7 @@ def test_a_migration_fails_and_is_retried(
         assert content(target) == {"b": "1 2"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_retried", [False, True])
 def test_redis_is_importing_at_the_backup(
     is_retried: bool, tmp_path: Path, target: Cluster, restore: Restore
@@ -281,6 +288,7 @@ def test_redis_is_importing_at_the_backup(
     assert content(target) == {"b": "1 2"}
 
 
+@pytest.mark.slow
 def test_valkeys_snapshot_has_half_an_import(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     with two_shards(VALKEY, **DATABASES) as cluster:
         call(cluster.primary_of("b"), "RPUSH", "b", 1, db=2)
@@ -312,6 +320,7 @@ def test_a_slot_is_half_moved(tmp_path: Path, target: Cluster, restore: Restore)
         assert content(target) == {**expected, "a": "last"}
 
 
+@pytest.mark.slow
 def test_unsharded_databases_and_a_failover(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     config = {**DATABASES, "cluster-unsharded-databases": "yes"}
     with two_shards(replicas=1, **config) as cluster:
@@ -326,6 +335,7 @@ def test_unsharded_databases_and_a_failover(tmp_path: Path, target: Cluster, res
     assert content(target).keys() == {"a", "b"}
 
 
+@pytest.mark.guarantee
 def test_each_shard_is_cut_at_its_own_flush(source: Source, target: Cluster, restore: Restore) -> None:
     first, second = source.cluster.primary_of("b"), source.cluster.primary_of("a")
     source.call("SET", "a", "selects another database", db=1)
@@ -376,6 +386,7 @@ def test_only_what_a_flush_removed_is_merged_back(source: Source, target: Cluste
     assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "1"}, {"b": "1"})
 
 
+@pytest.mark.slow
 def test_flushes_of_the_same_time_are_told_apart_by_database(
     ctl: Any, source: Source, target: Cluster, restore: Restore
 ) -> None:
@@ -401,6 +412,7 @@ def test_flushes_of_the_same_time_are_told_apart_by_database(
     assert content(source.cluster) == {"a": "0", "b": "between"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flushed_twice", ["a", "b"])
 def test_each_shard_is_cut_at_its_first_flush_of_a_time(
     source: Source, restore: Restore, flushed_twice: str
@@ -417,6 +429,7 @@ def test_each_shard_is_cut_at_its_first_flush_of_a_time(
     assert content(source.cluster) == {"a": "1", "b": "1"}
 
 
+@pytest.mark.slow
 def test_flushes_of_one_time_restore_no_database_that_was_not_flushed(
     ctl: Any, source: Source, restore: Restore
 ) -> None:
@@ -437,6 +450,7 @@ def test_flushes_of_one_time_restore_no_database_that_was_not_flushed(
     assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "new", "b": "old"}, {"a": "old"})
 
 
+@pytest.mark.slow
 def test_a_flush_that_is_undone_only_in_part_is_named(source: Source, restore: Restore) -> None:
     for key in "ab":
         source.call("SET", key, 1)
@@ -455,6 +469,7 @@ def test_a_flush_that_is_undone_only_in_part_is_named(source: Source, restore: R
     assert "There are more flushes" in restore("--before-flush")
 
 
+@pytest.mark.slow
 def test_the_flushes_of_a_transaction_are_undone_together(ctl: Any, source: Source, restore: Restore) -> None:
     for db in (0, 1):
         source.call("SET", "a", db, db=db)
@@ -468,6 +483,7 @@ def test_the_flushes_of_a_transaction_are_undone_together(ctl: Any, source: Sour
     assert (content(source.cluster), content(source.cluster, 1)) == ({"a": "0"}, {"a": "1"})
 
 
+@pytest.mark.slow
 def test_flushes_through_the_proxy_port(ctl: Any, tmp_path: Path, restore: Restore) -> None:
     with Cluster(shards=2, replicas=0, proxy=True) as cluster, archived(cluster, tmp_path) as source:
         proxy = SimpleNamespace(host=cluster.nodes[0].host, port=cluster.proxy_port)
@@ -496,6 +512,7 @@ def test_nodes_that_may_not_have_sent_their_indexes(tmp_path: Path, restore: Res
     assert "search index definitions may be missing" in restore("--at", "latest")
 
 
+@pytest.mark.slow
 def test_indexes_and_a_failover(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     with two_shards(replicas=1) as cluster, archived(cluster, tmp_path) as source:
         for name in ("kept", "dropped"):
@@ -507,6 +524,7 @@ def test_indexes_and_a_failover(tmp_path: Path, target: Cluster, restore: Restor
     assert target.nodes[0].call("FT._LIST") == [b"kept"]
 
 
+@pytest.mark.slow
 def test_types_keep_their_defaults_and_rules(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     config = {"bf-initial-size": 777, "ts-duplicate-policy": "sum"}
     with two_shards(**config) as cluster, archived(cluster, tmp_path) as source:
@@ -528,6 +546,7 @@ def test_types_keep_their_defaults_and_rules(tmp_path: Path, target: Cluster, re
         node.call("TS.CREATERULE", "{b}raw", "{b}sum", "AGGREGATION", "sum", 10)
 
 
+@pytest.mark.slow
 def test_modules_and_renamed_commands(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     (module := tmp_path / "mark.py").write_text(MODULE)
     config = {"loadmodule": str(module), "rename-command": "RPUSH push"}

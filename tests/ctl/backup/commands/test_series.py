@@ -174,6 +174,7 @@ def test_a_value_that_a_restore_changes_fails_the_test(
     assert len(backups(folder)) == 2
 
 
+@pytest.mark.guarantee
 def test_a_damaged_backup_is_detected_and_skipped(source: Any, tmp_path: Path) -> None:
     folder = tmp_path / "backups"
     first, second = take(source, folder), take(source, folder)
@@ -220,6 +221,7 @@ def test_after_a_failure_everything_is_as_it_was(source: Any, tmp_path: Path) ->
     assert "is not a duration" in source("backup", str(folder), "--every", "6", status=2)
 
 
+@pytest.mark.guarantee
 def test_files_go_to_a_store_and_come_back(source: Any, tmp_path: Path) -> None:
     folder, store = tmp_path / "backups", tmp_path / "store"
     commands = {
@@ -310,6 +312,7 @@ def test_a_clock_that_jumped_delays_no_backup(
     assert new < late
 
 
+@pytest.mark.slow
 def test_backups_can_be_tested_at_the_same_time(source: Any, tmp_path: Path) -> None:
     folders = [tmp_path / name for name in "abc"]
     for folder in folders:
@@ -333,6 +336,7 @@ cli(["cluster", "backup", "--verify", sys.argv[1], "--test-restore"])
 """
 
 
+@pytest.mark.slow
 def test_the_next_test_restore_stops_nodes_left_by_a_killed_ctl(
     source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -388,6 +392,7 @@ def test_a_repeated_upload_is_read_back(source: Any, tmp_path: Path) -> None:
     source("backup", "--verify", str(folder), "--fetch-with", GET.format(store))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["before-the-upgrade", "2020-01-01T000000Z"])
 def test_a_stored_backup_can_be_renamed(source: Any, tmp_path: Path, name: str) -> None:
     folder, store = tmp_path / "backups", tmp_path / "store"

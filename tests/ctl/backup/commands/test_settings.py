@@ -71,6 +71,7 @@ def verbs(ctl: Any, tmp_path: Path) -> Verbs:
     return Verbs(ctl, tmp_path / "backup")
 
 
+@pytest.mark.guarantee
 def test_they_come_back_only_on_request_and_outlast_a_restart(
     source: Cluster, target: Cluster, verbs: Verbs
 ) -> None:
@@ -100,6 +101,7 @@ def test_they_come_back_only_on_request_and_outlast_a_restart(
     ]
 
 
+@pytest.mark.guarantee
 def test_the_files_are_private_and_have_no_secrets(source: Cluster, verbs: Verbs) -> None:
     share(source, "CONFIG", "SET", "masterauth", "hush-1", "tls-key-file-pass", "hush-2", "timeout", "77")
     share(source, "CONFIG", "SET", "requirepass", "hush-3")
@@ -126,6 +128,7 @@ def test_the_login_of_ctl_is_kept(source: Cluster, target: Cluster, verbs: Verbs
             assert "nopass" not in client.acl_getuser("default")["flags"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1_000, 1 << 60])
 def test_a_limit_that_would_evict_or_exceeds_the_machine_is_left_out(
     source: Cluster, target: Cluster, verbs: Verbs, limit: int
@@ -145,6 +148,7 @@ def test_a_percentage_that_the_cluster_still_has_is_not_replaced(source: Cluster
     assert "settings to change: none" in verbs.restore(source, OPTION, "--replace")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("denied", "lacks"),
     [
@@ -159,6 +163,7 @@ def test_a_backup_says_what_it_may_not_read(source: Cluster, verbs: Verbs, denie
     assert f"The backup {lacks}" in verbs.backup(source, *AS_ADMIN)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("denied", ["acl|setuser", "cluster|share", "cluster|shared", "config|set"])
 def test_a_missing_permission_stops_the_restore_before_any_key(
     source: Cluster, target: Cluster, verbs: Verbs, denied: str
@@ -190,6 +195,7 @@ def test_the_users_of_redis_are_restored_into_shoal(target: Cluster, verbs: Verb
     assert [node.call("AUTH", "alice", "wonderland") for node in target.nodes] == [b"OK"] * 2
 
 
+@pytest.mark.slow
 def test_an_archive_has_those_of_each_time(source: Cluster, target: Cluster, verbs: Verbs) -> None:
     with Archiver(verbs.folder, "--addr", source.nodes[0].address) as archiver:
         before = archiver.moment()

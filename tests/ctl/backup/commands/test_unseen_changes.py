@@ -43,6 +43,7 @@ def test_only_a_flush_of_restored_keys_fails_a_restore(
             assert ("FLUSHDB" in said) == ("FLUSHDB" in event)
 
 
+@pytest.mark.slow
 def test_a_restore_fails_for_vectors_that_redis_may_have_replaced(ctl: Any, tmp_path: Path) -> None:
     redis = Cluster(shards=1, replicas=0, server=program("redis-8/redis-server"), config=SYNC_AT_ONCE)
     with started(redis) as cluster, Archiver(tmp_path / "archive", "--addr", cluster.address) as archiver:

@@ -144,6 +144,7 @@ def target(other: Any) -> Any:
     return other
 
 
+@pytest.mark.guarantee
 def test_a_backup_is_restored_into_a_cluster_of_another_shape(
     source: Any, target: Any, tmp_path: Path
 ) -> None:
@@ -207,6 +208,7 @@ def test_functions_are_imported(server: Redis, without_functions: Any, way: str)
         assert client.fcall("greet", 1, "string:1") == b"hello value 1"
 
 
+@pytest.mark.guarantee
 def test_a_backup_can_be_taken_from_replicas(source: Any, tmp_path: Path) -> None:
     made = source.json("backup", str(tmp_path / "b"), "--from-replicas")
     assert [shard["source_role"] for shard in made["shards"]] == ["replica"] * 3
@@ -230,6 +232,7 @@ def test_existing_keys_are_never_overwritten_by_default(source: Any, target: Any
     assert "mutually exclusive" in target("restore", where, "--replace", "--skip-existing", status=2)
 
 
+@pytest.mark.guarantee
 def test_an_interrupted_restore_is_resumed(
     source: Any, target: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -256,6 +259,7 @@ def test_an_interrupted_restore_is_resumed(
         assert contents(two) == contents(one)
 
 
+@pytest.mark.guarantee
 def test_a_damaged_backup_is_refused_before_anything_is_written(
     source: Any, target: Any, tmp_path: Path
 ) -> None:
@@ -301,6 +305,7 @@ def test_a_backup_never_overwrites_and_leaves_nothing_when_it_fails(source: Any,
     assert [path.name for path in tmp_path.iterdir()] == ["there"]
 
 
+@pytest.mark.guarantee
 def test_slots_that_move_meanwhile_are_noticed(
     source: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -29,6 +29,7 @@ from gossip.slots import database_slot
 from programs import server_program
 from random_commands import Generator
 from random_commands.table import FAMILIES
+from seeded import slow_after
 from shoal.testing import Cluster, Node
 from waiting import TIMEOUT_S, wait_until
 
@@ -128,7 +129,7 @@ def our_cluster() -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.fixture(scope="module", params=SERVERS)
+@pytest.fixture(scope="module", params=slow_after(1, SERVERS))
 def any_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     config = {**CONFIG, "hash-max-listpack-entries": 128}
     with Cluster(shards=2, replicas=0, server=server_program(request.param), config=config) as cluster:
@@ -275,7 +276,7 @@ def test_a_paused_search_tells_two_moves_of_a_slot_apart(ours: Page, monkeypatch
     assert found == names
 
 
-@pytest.mark.parametrize("server", SERVERS[:2])
+@pytest.mark.parametrize("server", slow_after(1, SERVERS[:2]))
 def test_a_dead_shard_is_reported_and_scanned_after_its_failover(server: str) -> None:
     with Cluster(shards=2, replicas=1, server=server_program(server), config=CONFIG) as cluster:
         page = Page(cluster)
@@ -446,6 +447,7 @@ def test_an_unsharded_database_is_on_one_node(ours: Page) -> None:
         assert client.keys() == [b"b"]
 
 
+@pytest.mark.guarantee
 def test_a_restricted_user_is_told_what_is_refused(page: Page) -> None:
     def restricted(*rules: str) -> Page:
         for node in page.cluster.nodes:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
 @pytest.fixture(scope="module")

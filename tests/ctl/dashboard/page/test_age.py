@@ -155,7 +155,7 @@ def test_the_page_goes_on_after_it_has_set_a_password(
         await_live(browser)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_a_password_that_was_set_elsewhere_is_named_as_the_cause(
     ctl: Any, create: Any, browser: Any, dashboard: Any
 ) -> None:

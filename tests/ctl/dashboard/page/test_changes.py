@@ -84,6 +84,7 @@ def test_slots_are_moved_after_a_plan_preview(small: Any, page: Any) -> None:
     page.shows("#events", "100 slots moved from")
 
 
+@pytest.mark.slow
 def test_holding_enter_runs_nothing_and_escape_dismisses_the_plan(small: Any, page: Any) -> None:
     page.look(width=360, height=640)
     page.choose(verb="remove-node", node=address_of(small, 0))
@@ -120,6 +121,7 @@ def test_the_plan_is_that_of_the_form_as_it_is_now(small: Any, page: Any) -> Non
     page.until("/maxmemory.* by default/.test(document.querySelector('#audit').textContent)")
 
 
+@pytest.mark.slow
 def test_a_directive_can_be_set_to_empty(small: Any, page: Any) -> None:
     small("set-config", "notify-keyspace-events", "Kg", "--yes")
     page.choose(verb="set-config", name="notify-keyspace-events")
@@ -151,6 +153,7 @@ def test_an_interrupted_change_goes_on_only_after_a_question(
     assert slots_of(small) == [before[0] - moved, before[1] + moved, before[2]]
 
 
+@pytest.mark.slow
 def test_an_error_suggests_commands_that_work_and_goes_with_its_cause(
     small: Any, page: Any, tmp_path: Path
 ) -> None:
@@ -170,6 +173,7 @@ def test_an_error_suggests_commands_that_work_and_goes_with_its_cause(
     page.until("document.querySelector('#plan').innerText === ''")
 
 
+@pytest.mark.slow
 def test_the_form_survives_nodes_that_come_and_go(small: Any, page: Any) -> None:
     state = (
         "return [document.activeElement.name, ...['slots', 'to'].map((name) => wish.elements[name].value)]"
@@ -188,6 +192,7 @@ def test_the_form_survives_nodes_that_come_and_go(small: Any, page: Any) -> None
     assert page.text("#plan") == ""
 
 
+@pytest.mark.guarantee
 def test_the_page_is_read_only_by_default(small: Any, browser: Any, dashboard: Callable[..., str]) -> None:
     browser.open(dashboard("--dir", str(small.directory), "--interval", "0.2"))
     browser.until("document.querySelectorAll('#nodes .primary').length === 3")

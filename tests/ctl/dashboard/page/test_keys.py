@@ -62,6 +62,7 @@ def status_of(browser: Any, route: str, kind: str = "application/json") -> Any:
     return browser.run(f"return fetch(arguments[0], {request}).then((r) => r.status)", f"keys/{route}", kind)
 
 
+@pytest.mark.slow
 def test_a_user_without_info_gets_keys_but_no_figures(browser: Any, dashboard: Callable[..., str]) -> None:
     with Cluster(shards=1, replicas=1, config={"cluster-node-timeout": 120_000}) as pair:
         for node in pair.nodes:
@@ -76,6 +77,7 @@ def test_a_user_without_info_gets_keys_but_no_figures(browser: Any, dashboard: C
         browser.shows("#key-names", "user[1]")
 
 
+@pytest.mark.guarantee
 def test_allowing_changes_shows_no_keys(cluster: Cluster, data: Any, browser: Any, start: Any) -> None:
     data.set("user:1", "secret")
     browser.open(start("--allow-changes"))
@@ -90,6 +92,7 @@ def test_allowing_changes_shows_no_keys(cluster: Cluster, data: Any, browser: An
     assert "too large" in browser.run(post, too_long)["error"]
 
 
+@pytest.mark.slow
 def test_every_type_is_shown_read_only(data: Any, browser: Any, start: Any) -> None:
     url = start("--show-values")
     for place, (commands, *expected) in VIEWS.items():
@@ -112,6 +115,7 @@ def test_every_type_is_shown_read_only(data: Any, browser: Any, start: Any) -> N
     browser.shows(".plot", "average 1000003")
 
 
+@pytest.mark.slow
 def test_links_lead_to_keys_and_back(data: Any, browser: Any, start: Any) -> None:
     data.mset(
         {"[a]*:big": "x" * 70_000 + "the end", "a:1": 1, "": "nameless", b"\xff&#%+": "odd", MARKUP: "tag"}
@@ -171,6 +175,7 @@ def test_edits_are_previewed_and_confirmed(cluster: Cluster, data: Any, browser:
     assert not data.exists("k")
 
 
+@pytest.mark.slow
 def test_holding_enter_edits_no_key(data: Any, browser: Any, start: Any) -> None:
     data.set("k", "v")
     browser.open(start("--show-values", "--allow-changes") + "#keys?key=k")
@@ -183,6 +188,7 @@ def test_holding_enter_edits_no_key(data: Any, browser: Any, start: Any) -> None
     assert data.ttl("k") == -1
 
 
+@pytest.mark.slow
 def test_a_late_reply_leaves_the_next_key_alone(data: Any, browser: Any, start: Any) -> None:
     data.set("old", 1)
     data.zadd("scores", {"ada": 1})
@@ -203,6 +209,7 @@ def test_a_late_reply_leaves_the_next_key_alone(data: Any, browser: Any, start: 
     browser.shows("#key", "ada\t2.5")
 
 
+@pytest.mark.slow
 def test_nodes_with_tls(certificates: Path, browser: Any, dashboard: Callable[..., str]) -> None:
     ca, cert, key = (certificates / name for name in ("ca.crt", "node.crt", "node.key"))
     with Cluster(shards=1, replicas=0, tls=Tls(ca, cert, key)) as cluster:
@@ -217,6 +224,7 @@ def test_nodes_with_tls(certificates: Path, browser: Any, dashboard: Callable[..
         browser.shows("#key", "was deleted", "no such key")
 
 
+@pytest.mark.slow
 def test_a_search_can_be_stopped_and_reports_a_dead_shard(
     cluster: Cluster, data: Any, browser: Any, start: Any
 ) -> None:

@@ -150,6 +150,7 @@ def made_up(clusters: Any) -> Iterator[Callable[..., str]]:
         thread.join()
 
 
+@pytest.mark.guarantee
 def test_names_are_escaped(browser: Any, made_up: Callable[[int], str]) -> None:
     browser.open(made_up(3))
     browser.until("document.querySelector('#hot').innerText.includes(arguments[0])", MARKUP)
@@ -194,6 +195,7 @@ def wait_until_live(browser: Any) -> None:
     browser.until("document.querySelector('#doubt').hidden")
 
 
+@pytest.mark.slow
 def test_a_history_that_takes_long_to_arrive_is_awaited(
     browser: Any, made_up: Callable[[int], str], held_streams: list[threading.Event]
 ) -> None:
@@ -206,6 +208,7 @@ def test_a_history_that_takes_long_to_arrive_is_awaited(
     assert len(held_streams) == 1
 
 
+@pytest.mark.slow
 def test_a_connection_that_stays_silent_is_replaced(
     browser: Any, made_up: Callable[[int], str], held_streams: list[threading.Event]
 ) -> None:
@@ -240,6 +243,7 @@ def test_the_page_stays_responsive_with_200_nodes(browser: Any, made_up: Callabl
     assert (worked_s() - before_s) / looks < 0.15, "seconds for each look, of which there is one a second"
 
 
+@pytest.mark.slow
 def test_one_of_200_nodes_is_found(browser: Any, made_up: Callable[[int], str]) -> None:
     """By scrolling, and by its name; then Tab leads to it."""
     browser.open(made_up(SHARDS))
@@ -253,6 +257,7 @@ def test_one_of_200_nodes_is_found(browser: Any, made_up: Callable[[int], str]) 
     assert len(browser.run("return [...document.querySelectorAll('#nodes [data-id]:not([hidden])')]")) == 2
 
 
+@pytest.mark.slow
 def test_what_is_wrong_with_200_nodes_comes_first(browser: Any, made_up: Callable[..., str]) -> None:
     browser.open(made_up(SHARDS, cut_off=10))
     browser.until("document.querySelectorAll('#nodes .primary').length === arguments[0]", SHARDS)

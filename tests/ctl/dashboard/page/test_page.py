@@ -80,6 +80,7 @@ def test_it_shows_nodes_and_slots_and_a_fail_over(
     assert browser.run("return window.contradictions") == []
 
 
+@pytest.mark.slow
 def test_the_repair_command_for_a_dead_node_is_visible(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:
@@ -90,6 +91,7 @@ def test_the_repair_command_for_a_dead_node_is_visible(
     browser.until("document.querySelector('#findings details[open] button.copy')?.innerText.includes('ctl ')")
 
 
+@pytest.mark.slow
 def test_the_page_shows_one_big_key_among_many_and_the_slow_log_of_a_replica(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:
@@ -111,6 +113,7 @@ def test_the_page_shows_one_big_key_among_many_and_the_slow_log_of_a_replica(
     assert "secret" not in "".join(slow)
 
 
+@pytest.mark.slow
 def test_the_page_shows_the_saving_of_compression(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:
@@ -131,6 +134,7 @@ def test_the_page_shows_the_saving_of_compression(
         wait_until(agrees_with_info)
 
 
+@pytest.mark.slow
 def test_the_page_shows_the_age_of_the_last_backup(
     ctl: Any, free_run: Callable[[int], int], browser: Any, dashboard: Callable[..., str]
 ) -> None:

@@ -233,6 +233,7 @@ def test_kill_reports_the_failover(shoal: Drills, replica: Redis, hold: Hold, tm
     no_trace(shoal)
 
 
+@pytest.mark.slow
 def test_a_later_wait_is_not_taken_for_the_fail_over(shoal: Drills, replica: Redis, hold: Hold) -> None:
     """The shard takes writes soon after the promotion, and then none for longer."""
 
@@ -273,6 +274,7 @@ def test_sentinels_are_drilled_with_the_same_report(watched: Drills, hold: Hold)
     )
 
 
+@pytest.mark.slow
 @pytest.mark.needs("redis-cli")
 def test_sentinels_are_drilled_by_commands_of_the_operator(
     watched: Drills, hold: Hold, tmp_path: Path
@@ -314,6 +316,7 @@ def test_partition_reports_lost_writes_acknowledged_by_the_minority(cache: Drill
     no_trace(cache)
 
 
+@pytest.mark.slow
 def test_a_partition_does_not_wait_for_the_node_timeout(
     ctl: Any, create: Callable[..., int], hold: Hold
 ) -> None:
@@ -390,6 +393,7 @@ def test_ctrl_c_heals_first_and_then_reports(shoal: Drills, tmp_path: Path) -> N
     no_trace(shoal)
 
 
+@pytest.mark.slow
 def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> None:
     history = tmp_path / "history"
     args = ["slow-disk", "--delay-ms", "1", "--duration", "600", "--history", str(history), *QUICK]
@@ -439,6 +443,7 @@ def test_a_pause_ends_with_a_killed_ctl(shoal: Drills, by_command: bool) -> None
     wait_until(lambda: not run(cli, flush).exit_code, "the test keys are removed")
 
 
+@pytest.mark.slow
 def test_rolling_restart_of_redis_servers_loses_nothing(redis: Drills) -> None:
     report = redis.report(
         "restart-rolling", "--max-lost", "0", "--client-timeout-ms", "20000", "--max-unavailable-ms", "20000"
@@ -451,6 +456,7 @@ def test_rolling_restart_of_redis_servers_loses_nothing(redis: Drills) -> None:
     no_trace(redis)
 
 
+@pytest.mark.slow
 def test_redis_servers_cannot_be_partitioned(redis: Drills) -> None:
     assert "does not allow DEBUG FAULT" in redis("partition", "--yes", status=1)
 

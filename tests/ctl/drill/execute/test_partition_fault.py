@@ -15,7 +15,7 @@ from ctl.snapshot import Address
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.slow
 
 
 def by_a_drill(cluster: Cluster, primary: Server, delay: Callable[[], None]) -> None:

@@ -231,6 +231,7 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     made("call", "CONFIG", "SET", "cluster-replica-no-failover", "yes")
     for node in nodes:
         node.config_set("cluster-node-timeout", "1000")
+    is_ours = "shoal" in made.json("nodes")[0]["server"]
     dead, successor = (f"127.0.0.1:{ports(made)[index]}" for index in (1, 4))
     kill(made, 1)
     watching.until("unreachable", f"{dead} does not answer")
@@ -239,9 +240,13 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     wait_until(lambda: made.json("explain", "--node", dead)["failed_by"] == 5)
     text = made("explain", "--node", dead)
     assert "It is FAIL: 5 of 5 nodes consider it failed." in text
-    assert "3 primaries have slots, so a majority is 2" in text
-    assert f"{successor} is not elected: it is configured never to fail over." in text
-    assert "cluster-replica-no-failover yes" in text
+    if is_ours:
+        assert "5 nodes are voters, so a majority is 3" in text
+        assert f"{successor} is not elected. It says: cluster-replica-no-failover is set." in text
+    else:
+        assert "3 primaries have slots, so a majority is 2" in text
+        assert f"{successor} is not elected: it is configured never to fail over." in text
+        assert "cluster-replica-no-failover yes" in text
     assert "has a replica with its data" in made("fix", "--forget", dead, status=1)
     kill(made, 4)
     wait_until(lambda: made.json("explain", "--node", successor)["failed_by"] == 4)
@@ -250,7 +255,8 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     done = made.json(
         "fix", "--yes", "--forget", dead, "--forget", successor, "--cover-uncovered", "--patience", "1"
     )
-    assert [step["kind"] for step in done["steps"]][:2] == ["leave", "leave"]
+    first_steps = ["voters", "leave", "leave"] if is_ours else ["leave", "leave"]
+    assert [step["kind"] for step in done["steps"]][: len(first_steps)] == first_steps
     wait_until(lambda: codes_now(made) <= {"one-host", "few-primaries", "not-a-member", "no-failover"})
     assert len(made.json("status")["nodes"]) == 4
     assert made.json("status")["slots_covered"] == 16384

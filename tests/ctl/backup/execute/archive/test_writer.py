@@ -30,8 +30,8 @@ def segments(folder: Path) -> list[Path]:
     return sorted(folder.glob("changes*/*.log"))
 
 
-@pytest.mark.costly
-@pytest.mark.parametrize("has_store", [False, True])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("has_store", [False, pytest.param(True, marks=pytest.mark.slow)])
 async def test_a_kill_at_any_step_loses_nothing_that_was_flushed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_store: bool
 ) -> None:
