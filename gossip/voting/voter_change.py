@@ -184,7 +184,7 @@ class VoterChange:
         if message.step is VoterStep.STATE or message.voter_set != state.voter_set or self._copies.disputed:
             return
         if state.registers and state.voter_set.next and not sender.keeps_records:
-            return  # an older release would not pass them on
+            return  # a node without records would not pass them on
         if message.registers:  # as a voter, we answer from them without saving again
             state.merge_registers(message.registers)
             self._ctx.save(fsync=True)

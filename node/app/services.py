@@ -92,7 +92,7 @@ from node.persistence.saving import SnapshotSaver
 from node.persistence.snapshot import Snapshots, StreamPosition
 from node.persistence.template_hints import TemplateHints
 from node.proxy.peers.acceptor import Acceptor
-from node.proxy.peers.former_login import LINKS
+from node.proxy.peers.unproven_login import LINKS
 from node.replication.service import Replication
 from node.replication.stream import Stream
 from node.scripting.child import ChildProcesses
@@ -489,7 +489,7 @@ class Services:
         self._share_scripts(cluster, self.migrations)
         self.search.exchange = exchange = cache(partial(self._make_exchange, cluster))
         cluster.on_note[NOTES] = lambda sender, note: (
-            self.acceptor.former.confirm if note.startswith(LINKS) else exchange().notes.received
+            self.acceptor.unproven.confirm if note.startswith(LINKS) else exchange().notes.received
         )(sender, note)
         self._disk_errors = DiskErrors(cluster, self.aof.writer)
         cluster.on_note[DISK_NOTES] = self._disk_errors.received

@@ -7,7 +7,7 @@ Any secret that two nodes share will do:
                            an observer can test guesses against a proof.
     NOTHING                while an administrator needs no password, from a host that protected-mode admits
 
-Redis, Valkey and 0.14 can prove nothing. A node with a password admits them only if they are members already,
+Redis and Valkey can prove nothing. A node with a password admits them only if they are members already,
 and only until every member has a password and can prove it. From then on it `requires_proofs` for good.
 """
 

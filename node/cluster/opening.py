@@ -22,7 +22,7 @@ _LENGTH, _SENDER = slice(4, 8), slice(40, 80)  # in a frame
 
 Steps = Generator[None]
 
-# Without a tag, a node of 0.14 that has named voters would close the link.
+# A listener compares its beginning and skips its length, so these bytes must never change.
 HELLO = wire.encode(Ping(Header(HELLO_ID, 0, 0, 0, 0, SlotSet(), voters_tag=1), MessageType.PING))
 
 

@@ -42,7 +42,7 @@ class UnprovenError(Exception):
 
 
 class CannotProveError(UnprovenError):
-    """The other node is Redis, Valkey or 0.14."""
+    """The other node is Redis or Valkey."""
 
 
 class NoCommonSecretError(UnprovenError):

@@ -17,7 +17,7 @@ from node.modules.service import Modules
 from node.observe.identity import Identity
 from node.observe.monitor import Monitors
 from node.proxy.peers.acceptor import Acceptor
-from node.proxy.peers.former_login import LINKS
+from node.proxy.peers.unproven_login import LINKS
 from node.registry.args import integer
 from node.registry.spec import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Route, Trait, command
 from node.resp.encode import OK, RESP2, RESP3, Encoder, bulk, simple
@@ -89,7 +89,7 @@ def hello(
     acl: Acl, identity: Identity, modules: Modules, acceptor: Acceptor, client: Client, argv: list[bytes]
 ) -> bytes:
     """Chooses the protocol version, optionally logs in and sets a name, and describes the server."""
-    if argv[2:] == [LINKS] and (challenge := acceptor.former.challenge(client)) is not None:
+    if argv[2:] == [LINKS] and (challenge := acceptor.unproven.challenge(client)) is not None:
         client.name = LINK_NAME  # so that a proxy port does not take it for an application
         return simple(challenge)
     version = 0

@@ -42,8 +42,8 @@ def stay_synced(config: Config, own: Collection[Directive[Any]]) -> list[str]:
 def choose_mode(config: Config, given: Collection[Directive[Any]], was_cache: bool | None) -> None:
     """Sets `cache` unless it is `given`, and then the persistence that it implies. Raises ConfigError.
 
-    `was_cache` is what nodes.conf says, if there is one: no restart changes a cluster's mode. A durable
-    node of 0.14 shows its mode only by its directives.
+    `was_cache` is what nodes.conf says, if there is one: no restart changes a cluster's mode. In the files
+    that 0.14 wrote, only the directives show that a node is durable.
     """
     if CACHE in given:
         is_cache = config[CACHE]

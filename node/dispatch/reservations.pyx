@@ -199,11 +199,8 @@ cdef class Reservations:
         return not (self._state.flags & (DURABLE | PAUSED | SLOTS_HELD) or self._clients.guard.is_on)
 
     cdef int grant(self, Call call, int64_t lease_ms, bint writes, bint is_exclusive, bint is_kept) except -1 nogil:
-        """Reserves the slots of the request's keys, or renews the client's lease."""
+        """Reserves the slots of the request's keys."""
         cdef int number
-        if call.client.transaction != NULL and call.client.transaction.was_reserved:  # Remove in 0.16: only 0.14 renews
-            _find(self, call.client.id)[0].lease_ms = lease_ms  # `conclude` has found it
-            return 0
         self._end(call.client.id)
         call.locate_keys()
         cdef Grant* grant = _add_grant(self, call, lease_ms, call.key_count)

@@ -45,7 +45,6 @@ PAUSE_S_MIN, PAUSE_S_MAX = 0.002, 0.25
 DELETED_AT_ONCE = 128
 _UNCHARGED_BYTES = 8192
 _ARRIVING_COPIES = 3  # a link's buffer grows by doubling, and is then copied
-_WANTS_REVISION = b"-ERR A primary runs another version of Shoal"
 _NOT_READY = (b"LOADING", b"MASTERDOWN", b"TRYAGAIN The node cannot confirm")
 _NO_SLOTS, _ALL_SLOTS = SlotSet(), SlotSet.all()
 _slots_in = lru_cache(maxsize=256)(SlotSet.from_bitmap)
@@ -57,13 +56,12 @@ class PartRequest(NamedTuple):
     imported: SlotSet | None = None
     excluded: Sequence[bytes] = ()
     argument: Any = None
-    revision: int = 0  # Remove in 0.16: sent only to 0.14, which refuses a few queries without it
 
     def encode(self) -> bytes:
         if self == _OWN_SLOTS:
             return b""
         bitmap = None if self.imported is None else self.imported.bitmap()
-        return pack((bitmap, *self[1 : 4 if self.revision else 3]))
+        return pack((bitmap, self.excluded, self.argument))
 
     @classmethod
     def decode(cls, data: bytes) -> PartRequest:
@@ -311,9 +309,6 @@ class ClusterShards:
                 if not reply.startswith(b"-"):
                     bitmap, migrating, reported, content = yield from unpacked_bulk(reply, self._charge)
                     parts[node] = ShardResult(_slots_in(bitmap), migrating, reported, content)
-                elif reply.startswith(_WANTS_REVISION) and not wanted[node].revision:  # Remove in 0.16: 0.14
-                    wanted[node] = wanted[node]._replace(revision=1)
-                    calls.send(node, command([name, PART, wanted[node].encode(), self._version, *args]))
                 else:
                     self._refused(node, reply[1:-2])
             self._late |= calls.awaited

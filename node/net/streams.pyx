@@ -207,9 +207,6 @@ cdef class Trunk(Client):
         self.write(introduction, len(introduction))
         return stream
 
-    def use_signals(self):  # Remove in 0.16: 0.14 sends no signals until it has received one
-        self._write_header(Stream(), SIGNAL, 0)  # no stream has the serial number 0
-
     cdef Stream _add(self, uint32_t index, uint32_t serial):
         cdef Stream stream = Stream()
         stream.trunk, stream._index, stream._serial = self, index, serial

@@ -10,7 +10,6 @@ from node.base.faults import Faults
 from node.base.parallel import runs_in_parallel
 from node.client.client import Client
 from node.cluster.service import Cluster
-from node.config.table import CLUSTER_PROXY_TRANSACTIONS
 from node.context import NodeContext
 from node.observe.info import Of, Size, Sources
 from node.proxy.commands import load_handlers
@@ -46,7 +45,7 @@ class Proxy:
         table: CommandTable,
         lacking: Callable[[], list[Member]],
     ) -> None:
-        self._config, self._lacking = context.config, lacking
+        self._lacking = lacking
         self.topology = Topology(cluster.core, faults)
         self._links = LinkManager(
             context,
@@ -83,7 +82,6 @@ class Proxy:
         for callbacks in (faults.on_cut, faults.on_healed):
             callbacks.append(lambda _peers: self.topology.note_change())
         context.clients.on_proxied_removed.extend((self._links.removed, self._sessions.removed))
-        context.config.on_change(CLUSTER_PROXY_TRANSACTIONS, lambda _is_on: self._follow_members())
         self._follow_members()
         load_handlers()
 
@@ -188,11 +186,8 @@ class Proxy:
 
     def _follow_members(self) -> None:
         """Any member may come to lead a shard, so all must know the atomic commit."""
-        requests, lacking = self._links.requests, self._lacking()
-        # Remove in 0.16: programs that 0.14 has allowed transactions go on working during the upgrade.
-        is_allowed = self._config[CLUSTER_PROXY_TRANSACTIONS] and all(each.run != 0 for each in lacking)
-        requests.may_prepare = not lacking
-        requests.may_span_slots = requests.can_reserve and (not lacking or is_allowed)
+        requests = self._links.requests
+        requests.may_span_slots = requests.can_reserve and not self._lacking()
 
     def _tend(self) -> None:
         self._follow_members()

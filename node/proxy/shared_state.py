@@ -99,12 +99,7 @@ class SharedState:
             self._has_heard.set()
 
     def _whole(self) -> dict[str, Any]:
-        return {
-            "run": self.run,
-            "generation": self.ledger.generation,
-            "counts": self.ledger.sources,
-            "shares_settings": True,  # Remove in 0.16: without it, 0.14 expects directives here
-        }
+        return {"run": self.run, "generation": self.ledger.generation, "counts": self.ledger.sources}
 
     def _send(self, members: Sequence[Member], note: dict[str, Any]) -> None:
         self._notes.send(members, json.dumps(note).encode())

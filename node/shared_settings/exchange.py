@@ -46,7 +46,7 @@ class StrangerError(ExchangeError):
 
 
 class UnsupportedError(ExchangeError):
-    """The node is Redis, Valkey or 0.14."""
+    """The node is Redis or Valkey."""
 
 
 class RefusedError(ExchangeError):

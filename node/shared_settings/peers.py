@@ -52,7 +52,9 @@ class _Heard(NamedTuple):
 
 
 class Peers:
-    """`lacking` has the members that run 0.14. `hung` has those that have not answered on the bus.
+    """`hung` has the members that have not answered on the bus.
+
+    `lacking` has those whose client port has shown them to be Redis or Valkey, perhaps before the bus has.
 
     A new node `is_joining` until it has slots or has been welcomed, or has waited too long. Then it calls
     `on_joined`.
@@ -172,14 +174,11 @@ class Peers:
     def _take(self, member: Member, payload: bytes) -> None:
         kind, digest, standing, access, *_ = *payload.split(b" ", 4), b"", b"", b""
         node_id = member.node_id
+        if standing not in _STANDINGS:
+            return
         self.hung.discard(node_id)
-        if standing in _STANDINGS:
-            self.lacking.discard(node_id)
-            heard = _Heard(digest.decode("latin-1"), _STANDINGS[standing], access == _CLOSED)
-            self._heard[node_id] = heard
-        else:  # Remove in 0.16
-            self.lacking.add(node_id)
-            self._heard.pop(node_id, None)
+        self.lacking.discard(node_id)
+        self._heard[node_id] = _Heard(digest.decode("latin-1"), _STANDINGS[standing], access == _CLOSED)
         if kind == _GREETING:
             self._send([member], _ANSWER)
         elif (greeting := self._greetings.by_id.get(node_id)) is not None:

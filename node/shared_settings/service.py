@@ -113,7 +113,7 @@ class SharedSettings:
         return Edit(lambda: Outcome({name_of(kind, subject): None}), users=dict)
 
     def lacking(self) -> list[Member]:
-        """The members that are known to be Redis, Valkey or 0.14."""
+        """The members that are known to be Redis or Valkey."""
         members = self._cluster.core.state.others()
         return [each for each in members if each.run == 0 or each.node_id in self.peers.lacking]
 
@@ -121,7 +121,7 @@ class SharedSettings:
         """Raises CommandError."""
         if lacking := self.lacking():
             raise CommandError(
-                b"ERR Node %b cannot share users and settings: it runs another server or release. "
+                b"ERR Node %b cannot share users and settings: it runs another server. "
                 b"Use ctl, or each node's own port." % _address_of(lacking[0]).encode()
             )
 

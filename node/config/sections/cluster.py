@@ -59,10 +59,11 @@ CLUSTER_PROXY_TIMEOUT = integer(
     20000,
     "Milliseconds that a request on a proxy port waits for its slot to be served again.",
 )
-CLUSTER_PROXY_TRANSACTIONS = yes_no(  # Remove in 0.16, except for accepting it
+CLUSTER_PROXY_TRANSACTIONS = yes_no(
     "cluster-proxy-transactions",
     False,
-    "Transactions may span slots even while a member runs Shoal 0.14. They can then run in part.",
+    "Transactions may span slots.",
+    ignored="transactions across shards are always on",
 )
 CLUSTER_CONFIG_FILE = text(
     "cluster-config-file",

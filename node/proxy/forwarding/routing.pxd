@@ -26,7 +26,7 @@ cdef class WrittenSlots:
 cdef class EncodedRequests:
     cdef public bytes asking, untracked, multi, multi_beside_watch, exec, discard, release
     cdef public bytes reserve, part  # only their names; the latter is None if it is disabled
-    cdef public bint can_reserve, may_span_slots, may_prepare
+    cdef public bint can_reserve, may_span_slots
     cdef public int64_t timeout_ms
     cdef public int64_t grace_ms  # by which a lease outlasts the patience, in case this node stalls
 

@@ -26,7 +26,6 @@ class EncodedRequests:
     part: bytes | None
     can_reserve: bool
     may_span_slots: bool
-    may_prepare: bool
     timeout_ms: int
     grace_ms: int
     def usual_patience_ms(self) -> int: ...

@@ -14,8 +14,8 @@ from node.config import table as directives
 from node.context import NodeContext
 from node.dispatch.reservations import Reservations
 from node.net.streams import Trunk
-from node.proxy.peers.former_login import FormerLogin
 from node.proxy.peers.introductions import Introductions
+from node.proxy.peers.unproven_login import UnprovenLogin
 
 if TYPE_CHECKING:
     from node.cluster.service import Cluster
@@ -41,8 +41,8 @@ class Acceptor(Introductions):
         self._cluster = cluster
         self._senders: dict[Trunk, str] = {}  # the node ID for each trunk that was accepted
         self._proven: list[tuple[str, Client]] = []
-        self.former = FormerLogin(context, acl, cluster, self.confirm)
-        self.proofs, self.is_proven = self.former.proofs, self.former.is_proven
+        self.unproven = UnprovenLogin(context, acl, cluster, self.confirm)
+        self.proofs, self.is_proven = self.unproven.proofs, self.unproven.is_proven
 
     def confirm(self, node_id: str, client: Client, challenge: bytes = b"") -> None:
         """Turns a member's connection into a trunk. Call between turns.

@@ -2,7 +2,7 @@
 """The *introduction* that opens a native link, and the client that it gets at the far end.
 
 It has a head, the user's name and the client's origin (`node.client.origin`). On a trunk with a `challenge`, proofs
-take the origin's place (`node.proxy.peers.former_login`).
+take the origin's place (`node.proxy.peers.unproven_login`).
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint64_t

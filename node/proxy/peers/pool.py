@@ -27,11 +27,11 @@ from node.net.streams import CloseCode, Stream
 from node.proxy.forwarding.link import Link
 from node.proxy.forwarding.native_links import NativeLinks, ReadyLinks
 from node.proxy.peers.acceptor import CONFIRMED, TRUNK, Acceptor
-from node.proxy.peers.former_login import LINKS
 from node.proxy.peers.refusals import UNPROVEN_LOGIN
 from node.proxy.peers.requests import InternalRequests
 from node.proxy.peers.silence import close_if_blocked
 from node.proxy.peers.topology import Address, Topology
+from node.proxy.peers.unproven_login import LINKS
 from node.resp.encode import command
 from node.resp.stream import RESERVE_CLAIM, LinkError, connect
 from node.tls.contexts import Tls
@@ -173,15 +173,14 @@ class LinkManager(NativeLinks):
             self._cluster.order(lambda core, now_ms: core.watch_machine(member, now_ms))
             challenge: bytes | None = b""
             if not await self._cluster.proofs.log_in(call, *node, member.node_id):
-                challenge = await self._prove_as_before(link, member, call)
+                challenge = await self._confirm_on_bus(link, member, call)
             elif await call(command([TRUNK])) != CONFIRMED.rstrip():
                 raise NoLinkError
             if challenge is None:
                 self._plain_until_ms[node] = self._clients.clock.update_steady() + PLAIN_MS
             else:
                 self._cluster.replace_stuck_link(member)
-                trunk = self._trunks[node] = self._acceptor.make_trunk(link, challenge)
-                trunk.use_signals()
+                self._trunks[node] = self._acceptor.make_trunk(link, challenge)
         except OSError, UnprovenError:
             raise NoLinkError from None
         finally:
@@ -191,8 +190,8 @@ class LinkManager(NativeLinks):
     def _local_host(self) -> str | None:
         return self._config[directives.BIND_SOURCE_ADDR] or None
 
-    async def _prove_as_before(self, link: PoolLink, member: Member, call: Call) -> bytes | None:
-        """Returns the challenge that 0.14 has confirmed; None for Redis and Valkey. Raises NoLinkError."""
+    async def _confirm_on_bus(self, link: PoolLink, member: Member, call: Call) -> bytes | None:
+        """Returns the challenge that the node has accepted; None for Redis and Valkey. Raises NoLinkError."""
         try:
             self.requests.require(b"HELLO")  # the other node's error would quote a plain link's password
         except CommandError as disabled:

@@ -43,7 +43,7 @@ def across_slots(keys: list[bytes], *, lacks_support: bool) -> CommandError:
         return CommandError(
             b"CROSSSLOT The request needs two databases, which are in different slots. Keep its keys in one."
         )
-    remedy = b"Run Shoal 0.15 or later on all nodes, give" if lacks_support else b"Give"
+    remedy = b"Run Shoal on all nodes, give" if lacks_support else b"Give"
     return CommandError(
         b"CROSSSLOT '%b' and '%b' are in different slots, so nothing was done. %b the keys %b, or %b."
         % (keys[0][:_SHOWN_BYTES], other[:_SHOWN_BYTES], remedy, SAME_TAG, ANY_KEYS)

@@ -141,11 +141,9 @@ cdef class Reserving(Pieces):
         self.sort_parts()
         self._mode, self._failed, self._has_conflict, self._is_late = mode, NULL, False, False
         self._patience_ms = self._lease_ms = patience_ms
-        cdef bint writes_to_several = mode == WRITE and self.part_count() > 1
-        self._prepares = writes_to_several and self._requests.may_prepare
+        self._prepares = mode == WRITE and self.part_count() > 1
         if mode != KEEP:  # else an expired lease only makes the read begin again
-            # Remove in 0.16: unprepared parts must outlast a stall of this node between two EXECs.
-            self._lease_ms += self._requests.grace_ms if writes_to_several and not self._prepares else MARGIN_MS
+            self._lease_ms += MARGIN_MS
             self._timer.start(self._session._clients.clock.steady() + patience_ms)
         self.buffers.envelope.size = 0
         if not (self._is_transaction or mode == READ or self._requests.part is None) and self.buffers.text.size < SHARED_BYTES_MIN:

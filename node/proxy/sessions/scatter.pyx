@@ -52,10 +52,6 @@ cdef bytes _ALL_OR_NOTHING = (
     b"-UNCONFIRMED A node or its disk failed while this request ran on several shards. "
     b"It takes effect on all of them or on none, and was not repeated.\r\n"
 )
-cdef bytes _IN_PART = (  # Remove in 0.16
-    b"-UNCONFIRMED A node failed while this request ran on several shards. "
-    b"Some parts may have been executed, and none was repeated.\r\n"
-)
 cdef bytes _LEASE_ENDED = aborted_by(b"-TRYAGAIN The reservation has ended\r\n")
 cdef bytes _IN_USE = b"-TRYAGAIN Some keys were in use for longer than cluster-proxy-timeout, so nothing was done\r\n"
 cdef bytes _OTHERS_CHANGED = b" (but some of the keys were changed)\r\n"
@@ -175,7 +171,7 @@ cdef class Scatter(Reserving):
             return self._run_in_slot(link)
         if self._foreign_link() != NULL:
             return self._end_with(_FOREIGN_OWNER % (<Link> self._foreign_link()).address)
-        if self.part_count() > 1 and not (self._has_one_slot or self._requests.may_span_slots):  # the members have changed
+        if self.part_count() > 1 and not self._requests.may_span_slots:  # the members have changed
             return self._end_with(b"-%b\r\n" % across_slots(list(self.keys()), lacks_support=True).text)
         return self._reserve()
 
@@ -548,7 +544,7 @@ cdef class Scatter(Reserving):
     cdef int _take_failed_run(self, const Part* failed) except -1 with gil:
         if not self._is_write or (self.part_count() == 1 and self.replies_of(failed) == [_LEASE_ENDED]):
             return self._repeat(failed, None)
-        raise PartFailedError(_ALL_OR_NOTHING if self._prepares or self.part_count() == 1 else _IN_PART)
+        raise PartFailedError(_ALL_OR_NOTHING)
 
     cdef bint _is_too_large(self, const Part* part) except -1 with gil:
         return self.reply_kind(part) == c"-" and _last(self.replies_of(part) or [None]) == TOO_LARGE

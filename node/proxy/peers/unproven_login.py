@@ -1,10 +1,9 @@
-"""The login of trunks to and from 0.14, for a rolling upgrade.
+"""The login of trunks between members that admit each other without a proof (`node.cluster.keyring`).
 
+That is so if no administrator has a password, and certificates are all that the nodes have.
 `HELLO 2 SHOAL-LINKS` returns a challenge, which the other node sends back on the bus. Then each link carries
 an HMAC of that challenge and its user's name, keyed by one of the user's passwords or by `masterauth`.
 """
-
-# Remove in 0.16, with `Trunk.challenge`, UNPROVEN_LOGIN and `LinkManager._prove_as_before`
 
 import hmac
 import secrets
@@ -25,7 +24,7 @@ LINKS = b"SHOAL-LINKS"
 _PROOF_BYTES = 32
 
 
-class FormerLogin:
+class UnprovenLogin:
     def __init__(
         self,
         context: NodeContext,
