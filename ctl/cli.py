@@ -17,7 +17,7 @@ from typing import Any, NoReturn
 import click
 from click.shell_completion import CompletionItem, get_completion_class
 
-from ctl.core.commands.option_names import option_hint
+from ctl.core.commands.option_names import meant_options
 from ctl.core.render.console import say
 from ctl.errors import EXIT_INTERRUPTED, EXIT_STATUSES
 from ctl.imports import quick_imports
@@ -244,9 +244,9 @@ def _print_usage_error(error: click.UsageError, *, as_json: bool) -> None:
     if (
         isinstance(error, click.NoSuchOption)
         and error.ctx
-        and (advice := option_hint(error.option_name, error.ctx.command))
+        and (meant := meant_options(error.option_name, error.ctx.command))
     ):
-        hint = f"{advice} {hint}"
+        hint = f"Did you mean {' or '.join(meant)}? {hint}"
     elif isinstance(error, click.NoSuchOption) and error.ctx and isinstance(error.ctx.command, click.Group):
         hint = f"Options follow the verb: `{path} VERB {error.option_name} …`. {hint}"
     if isinstance(error, click.MissingParameter) and error.ctx:

@@ -81,7 +81,7 @@ class SharedEntry:
 class SharedState:
     """The reply to CLUSTER SHARED. `entries` are by kind and name; `unsupported` has node IDs.
 
-    `bus` is protected, open, off or pending; it is empty on Shoal 0.14.
+    `bus` is protected, open, off or pending.
     """
 
     digest: str
@@ -92,7 +92,7 @@ class SharedState:
     @property
     def is_in_force(self) -> bool:
         """Whether the cluster saves every change of users, and has a key."""
-        return bool(self.bus) and not self.unsupported
+        return not self.unsupported
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,7 +254,7 @@ def user_digest(rules: str) -> str:
 
 def parse_shared(reply: Value) -> SharedState | None:
     fields = parse_map(reply)
-    if not isinstance(rows := fields.get("entries"), list):
+    if "bus" not in fields or not isinstance(rows := fields.get("entries"), list):
         return None
     entries = {
         (text_of(row["kind"]), text_of(row["name"])): SharedEntry(
@@ -263,7 +263,7 @@ def parse_shared(reply: Value) -> SharedState | None:
         for row in map(parse_map, rows)
     }
     unsupported = frozenset(text_of(fields["unsupported"]).split())
-    return SharedState(text_of(fields["digest"]), unsupported, entries, text_of(fields.get("bus")))
+    return SharedState(text_of(fields["digest"]), unsupported, entries, text_of(fields["bus"]))
 
 
 def parse_migrations(reply: Value) -> tuple[SlotMigration, ...] | None:

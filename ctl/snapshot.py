@@ -306,9 +306,7 @@ class NodeView:
 
     @property
     def is_durable(self) -> bool:
-        """Whether it is in the durable mode. 0.14 tells only by its record."""
-        mode = self.info.get("durability_mode")
-        return mode == "durable" if mode else self.wants_record
+        return self.info.get("durability_mode") == "durable"
 
     @property
     def is_in_sync(self) -> bool | None:

@@ -9,7 +9,7 @@ from ctl.snapshot import Member
 from node.resp.client import LinkError, ReplyError
 
 NO_ANSWER = "does not answer"
-NO_LOG = "keeps no audit log (Redis, Valkey, or Shoal before 0.15)"
+NO_LOG = "keeps no audit log (Redis or Valkey)"
 
 
 async def read_logs(fleet: Fleet, members: Iterable[Member]) -> tuple[list[AuditedChange], dict[str, str]]:

@@ -12,7 +12,7 @@ from ctl.core.commands.common import ClusterTarget, Verb
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.settings import current_settings
 from ctl.core.execute.read.sharing import require_admitted
-from ctl.core.plan.engines import INSTALLED, uses_key
+from ctl.core.plan.engines import INSTALLED, is_supported_shoal
 from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.local.execute.versions import version_of
@@ -97,7 +97,7 @@ def command(
         settings = await current_settings(fleet, snapshot, PERSISTENCE)
         upgrade = plan_upgrade(snapshot, nodes, settings, allow_outage=allow_outage)
         check_mixed_versions(snapshot, program)
-        if len(snapshot.members) > 1 and all(uses_key(member.server) for member in snapshot.members):
+        if len(snapshot.members) > 1 and all(is_supported_shoal(each.server) for each in snapshot.members):
             await require_admitted(fleet, snapshot.views, [program.name])
         to = program.name or " ".join(program.server) or "the version installed there"
         count = len(upgrade.members)

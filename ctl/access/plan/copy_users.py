@@ -10,7 +10,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ctl.core.plan.engines import uses_key
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.health.plan.findings.drift import OWN, SECRET, config_drift, function_drift, is_alias, user_drift
 from ctl.inspection import Inspection, NodeFacts
 from ctl.roles.plan.durable import inherited_directives
@@ -59,7 +59,7 @@ def plan_user_copy(inspection: Inspection, view: NodeView | None) -> UsersToCopy
     has = (facts.users if facts else None) or {}
     state = next(filter(None, (inspection.facts_of(member).shared for member in members)), None)
     taken: set[str] = set()
-    if view and uses_key(server_name(view.info)) and state and state.is_in_force:
+    if view and is_supported_shoal(server_name(view.info)) and state and state.is_in_force:
         same, unsure, has = {}, [], {}  # the node takes the cluster's users by itself
         taken = {"requirepass", "masterauth", *(name for kind, name in state.entries if kind == "directive")}
     owners = [member for member in members if member.line.slots]

@@ -22,24 +22,6 @@ OTHER_OPTIONS = {
     "--endpoints": "--addr HOST:PORT,…",
 }
 """What redis-cli and others call our options."""
-REMOVED_OPTIONS = {
-    "--durable": "Clusters are durable by default. To make every write wait for replicas, set the directive "
-    "min-replicas-to-acknowledge to half their number, rounded up.",
-    "--write-alone": "The survivor of two nodes writes alone by default. For larger shards, set the "
-    "directive min-replicas-policy to shrink.",
-    "--voters": "A durable cluster names its voters. In a running cache, `ctl cluster voters --auto` does.",
-    "--no-voters": "Give --cache. In a running cluster, `ctl cluster voters --primaries` drops the voters.",
-}
-"""What replaces the options that --cache and the durable default have made needless."""
-
-
-def option_hint(name: str, command: click.Command) -> str:
-    """Advice about an option that `command` lacks; empty if there is none."""
-    if name in REMOVED_OPTIONS and any(parameter.name == "cache" for parameter in command.params):
-        return REMOVED_OPTIONS[name]
-    if meant := meant_options(name, command):
-        return f"Did you mean {' or '.join(meant)}?"
-    return ""
 
 
 def meant_options(name: str, command: click.Command) -> list[str]:

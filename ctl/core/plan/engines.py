@@ -19,14 +19,13 @@ DUPED = ("valkey", (8,))
 HIDES_VECTORS = "redis", (8, 0)  # it does not propagate a VADD that replaces a vector
 LIMITS_DATABASES = ("valkey", (9, 1))
 INSTALLED = f"shoal {SHOAL_VERSION}"
-LAST_RELEASE = "0.14"  # the oldest Shoal that may share a cluster with this one
+LAST_RELEASE = "0.15"  # the oldest Shoal that may share a cluster with this one
 MISREAD = "Valkey misreads the messages of Redis 8, and sends clients to addresses that do not exist"
 RESTART_ALL = (
     "Stop all nodes, install the new version, and start them: `ctl cluster stop` and `start` for local ones. "
     "Read docs/upgrading.md first: nodes without snapshots or an AOF lose their data, unless you back it up."
 )
 SHOAL_AS_REPLICA = "9.0.0"
-UPGRADE_FIRST = "Upgrade the other nodes first: `ctl cluster upgrade`."
 BUS_PROTECTION = "cluster-bus-port-protected-mode"
 ALLOW_MIXING = f"ctl cluster set-config {BUS_PROTECTION} no masterauth --stdin"
 
@@ -38,13 +37,11 @@ def is_since(server: str, since: tuple[str, tuple[int, ...]]) -> bool:
 
 
 def is_supported_shoal(server: str) -> bool:
-    """Whether it is the last release or newer. ctl expects no more of an older one than of Valkey."""
+    """Whether it is the last release or newer. ctl expects no more of an older one than of Valkey.
+
+    Such a node shares the cluster's users, and proves itself with the cluster's key instead of masterauth.
+    """
     return is_since(server, ("shoal", tuple(map(int, LAST_RELEASE.split(".")))))
-
-
-def uses_key(server: str) -> bool:
-    """Whether it proves itself to other members with the cluster's key, and so needs no masterauth."""
-    return is_since(server, ("shoal", (0, 15)))
 
 
 def is_outdated_shoal(server: str) -> bool:
@@ -53,7 +50,7 @@ def is_outdated_shoal(server: str) -> bool:
 
 def keeps_import_mode(server: str) -> bool:
     """Whether it saves that mode in its file, and leaves it on after the import's end."""
-    return server.startswith("valkey") or is_outdated_shoal(server)
+    return server.startswith("valkey")
 
 
 def limits_databases(server: str) -> bool:

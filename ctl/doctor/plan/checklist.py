@@ -12,7 +12,7 @@ Source: the pages of INFO and CONFIG GET, and the administration and security gu
 
 from collections.abc import Callable, Iterator
 
-from ctl.core.plan.engines import BUS_PROTECTION, uses_key
+from ctl.core.plan.engines import BUS_PROTECTION, is_supported_shoal
 from ctl.core.plan.sizes import size
 from ctl.doctor.plan import balance, load
 from ctl.doctor.plan.facts import Examination, everywhere, ids, info, number
@@ -250,7 +250,7 @@ def access(examination: Examination) -> Iterator[Finding]:
 
 def bus_protection(examination: Examination) -> Iterator[Finding]:
     """Checks that a password protects the bus too. With tls-cluster, certificates do."""
-    others = [member.name for member in examination.answering() if not uses_key(member.server)]
+    others = [member.name for member in examination.answering() if not is_supported_shoal(member.server)]
     upgrade = f"Upgrade or remove {listed(others)}" if others else "Start or remove the nodes that are down"
     for bus, why, action in (
         ("off", f"{BUS_PROTECTION} is no", f"ctl cluster set-config {BUS_PROTECTION} yes"),

@@ -21,7 +21,7 @@ from ctl.core.execute.connect.fleet import Fleet
 from ctl.core.execute.read.gather import view_of
 from ctl.core.execute.read.inspection import inspection_of
 from ctl.core.execute.read.sharing import require_admitted, require_login
-from ctl.core.plan.engines import INSTALLED, UPGRADE_FIRST, check_compatible, uses_key
+from ctl.core.plan.engines import INSTALLED, check_compatible, is_supported_shoal
 from ctl.core.plan.steps import NoAnswerError, PlanError
 from ctl.errors import UsageError
 from ctl.local.execute.membership import next_port, would_require_key
@@ -134,12 +134,15 @@ def adding(
         check_compatible(servers, "Add a node that runs the same server, or Shoal.")
         if view is not None:
             await require_admitted(
-                fleet, [view] if uses_key(server_name(view.info)) else snapshot.views, servers
+                fleet, [view] if is_supported_shoal(server_name(view.info)) else snapshot.views, servers
             )
             if primary is not None and primary.view is not None:
                 await require_login(fleet, view, primary.view.address)
-        elif local and not all(map(uses_key, servers)) and would_require_key(local):
-            raise PlanError("a new node has a password, and refuses members without the key", UPGRADE_FIRST)
+        elif local and not all(map(is_supported_shoal, servers)) and would_require_key(local):
+            raise PlanError(
+                "a new node has a password, and refuses members without the key",
+                "Upgrade the other nodes first: `ctl cluster upgrade`.",
+            )
         if view is not None and view.unsharded != snapshot.unsharded:
             require_agreement(combined)
         looked = await inspection_of(fleet, combined, count_keys=False)

@@ -17,7 +17,7 @@ from ctl.core.execute.read.gather import refused
 from ctl.core.execute.read.inspection import inspection_of
 from ctl.core.execute.read.sharing import require_admitted
 from ctl.core.execute.read.users import unite_users
-from ctl.core.plan.engines import check_compatible, uses_key
+from ctl.core.plan.engines import check_compatible, is_supported_shoal
 from ctl.core.plan.steps import OnEvent
 from ctl.core.render.progress import progress_with_notes
 from ctl.errors import StoppedByUserError
@@ -102,7 +102,7 @@ async def _plan(
 
 
 def _shares_users(nodes: Sequence[NodeView]) -> bool:
-    return all(uses_key(server_name(node.info)) for node in nodes)
+    return all(is_supported_shoal(server_name(node.info)) for node in nodes)
 
 
 async def _join(

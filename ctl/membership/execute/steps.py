@@ -24,7 +24,7 @@ from ctl.core.execute.read.inspection import inspection_of
 from ctl.core.execute.read.sharing import give_key, publish, shares_users
 from ctl.core.execute.read.users import give_users, save, shared_users
 from ctl.core.execute.runner import run
-from ctl.core.plan.engines import uses_key
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.core.plan.steps import Event, Plan, Waiting
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.inspection import parse_library_codes
@@ -202,7 +202,7 @@ async def _give_mode(context: ChangeContext, newcomer: NodeView, members: list[N
     try:
         await save_directives(context, member, values)
     except CtlError as error:
-        if not (uses_key(member.server) and await shares_users(context.fleet, members[0].address)):
+        if not (is_supported_shoal(member.server) and await shares_users(context.fleet, members[0].address)):
             context.note(f"{newcomer.address} has {shown} only until it restarts: {error.text}.")
             return
         await publish(context.fleet, ClusterSnapshot(tuple(members)), values)

@@ -27,7 +27,7 @@ from ctl.core.execute.read.settings import current_settings, readable_settings
 from ctl.core.execute.read.sharing import shares_users
 from ctl.core.execute.read.users import reported_users, users_of
 from ctl.core.plan.bus_contact import STEADY_S, BusContact
-from ctl.core.plan.engines import uses_key
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.core.plan.steps import Event, Note, OnEvent, PlanError
 from ctl.errors import CtlError, RevertedError, UnreachableError
 from ctl.health.plan.findings.disks import cannot_append
@@ -297,7 +297,7 @@ class _NodeUpgrade:
 
     async def _keep(self) -> None:
         cluster, node = self._local()
-        is_leaving = not uses_key(self._step.after)
+        is_leaving = not is_supported_shoal(self._step.after)
         for note in await save_state(cluster, [node], self._context.fleet, with_shared=is_leaving):
             self._context.note(note)
 
@@ -360,7 +360,7 @@ class _NodeUpgrade:
         if member is None or member.view is None:
             return
         fleet, node = self._context.fleet, member.view.address
-        if uses_key(self._step.before) and await shares_users(fleet, node):
+        if is_supported_shoal(self._step.before) and await shares_users(fleet, node):
             return  # it has the cluster's users, which may have changed meanwhile
         there = await users_of(fleet, node) or {}
         give_back = add_unsaved_users if self._step.server else restore_users

@@ -22,7 +22,7 @@ from ctl.core.execute.keys.rdb import READ_BYTES, Cutter, kind_in
 from ctl.core.execute.keys.replication_link import link_errors, open_link
 from ctl.core.execute.read.gather import view_of
 from ctl.core.plan import proxy
-from ctl.core.plan.engines import limits_databases, replica_version, uses_key
+from ctl.core.plan.engines import is_supported_shoal, limits_databases, replica_version
 from ctl.errors import CtlError, RevertedError
 from ctl.local.execute import cluster as local
 from ctl.local.execute.cluster import LocalCluster, LocalNode
@@ -79,7 +79,8 @@ async def run_trial(context: ChangeContext, step: TrialStart) -> None:
     try:
         ports = {Address.parse(context.roster.name(node)).port for node in step.nodes}
         nodes = [node for node in cluster.nodes if node.port in ports]
-        for note in await save_state(cluster, nodes, context.fleet, with_shared=not uses_key(step.name)):
+        is_leaving = not is_supported_shoal(step.name)
+        for note in await save_state(cluster, nodes, context.fleet, with_shared=is_leaving):
             context.note(note)
         for part in _parts(cluster, snapshot, step):
             async with reserved_ports(lambda _: [next_port(cluster)]) as [port]:

@@ -201,7 +201,7 @@ def require_capable(nodes: Iterable[NodeView]) -> None:
     if others := [f"{node.address} ({server_name(node.info)})" for node in nodes if node.voter_set is None]:
         raise PlanError(
             f"{listed(others, 'does')} not support named voters",
-            "Every node must run a Shoal that does; see `ctl cluster upgrade`.",
+            "Every node must run Shoal; see `ctl cluster upgrade`.",
         )
 
 

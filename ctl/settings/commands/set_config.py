@@ -16,7 +16,7 @@ from ctl.core.commands.passthrough import PassthroughVerb
 from ctl.core.execute.connect.fleet import Fleet, LiveFleet
 from ctl.core.execute.read.settings import current_settings, require_accepted
 from ctl.core.execute.read.sharing import can_share
-from ctl.core.plan.engines import uses_key
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.core.render.formatting import plural
 from ctl.errors import UsageError
 from ctl.health.plan.findings.drift import is_shareable
@@ -63,7 +63,9 @@ def command(args: tuple[str, ...], reads: bool, no_rewrite: bool, **options: Any
         values = given
         if "requirepass" in given:
             logins = await current_settings(fleet, snapshot, ["masteruser", "masterauth"])
-            is_needed = not all(uses_key(member.server) for member in snapshot.members if member.reachable)
+            is_needed = not all(
+                is_supported_shoal(member.server) for member in snapshot.members if member.reachable
+            )
             if is_needed or any(each.get("masterauth") for each in logins.values()):
                 values = with_masterauth(given, logins)
         current = await current_settings(fleet, snapshot, list(values))

@@ -93,6 +93,6 @@ class ProxyPort:
                 f"the cluster has none: start Shoal's nodes with {TLS_PORT if is_secure else PORT}"
             )
         if not has_transactions(snapshot):
-            raise NoProxyError("its transactions are off until all nodes run Shoal 0.15 or later")
+            raise NoProxyError("its transactions are off until all nodes run Shoal")
         host = next(node.host for node, line in self._topology.nodes.items() if line is view.myself)
         return Address(host, ports[0])

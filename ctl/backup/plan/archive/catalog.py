@@ -19,7 +19,7 @@ from ctl.backup.plan.archive.segment import KIND, NewerFormatError, checkpoint_o
 from ctl.backup.plan.backup import BackupError, Json
 from ctl.changes.plan.change_file import checksum_of
 
-FORMAT = 2  # the log may have settings, which 0.14 would take for damage
+FORMAT = 2  # since format 2, the log may have settings
 INDEX = "index.json"
 SPARE_INDEX = "index-spare.json"
 NEXT_INDEX = "next.json"

@@ -9,7 +9,7 @@ from ctl.core.execute.connect.call import call_each
 from ctl.core.execute.connect.fleet import Fleet, as_ctl_errors
 from ctl.core.execute.read.gather import refused
 from ctl.core.execute.read.settings import current_settings, readable_settings
-from ctl.core.plan.engines import ALLOW_MIXING, BUS_PROTECTION, UPGRADE_FIRST, is_supported_shoal, uses_key
+from ctl.core.plan.engines import ALLOW_MIXING, BUS_PROTECTION, is_supported_shoal
 from ctl.core.plan.steps import PlanError
 from ctl.health.plan.findings.drift import is_shareable
 from ctl.inspection import SharedState, parse_shared
@@ -39,8 +39,7 @@ async def can_share(fleet: Fleet, snapshot: ClusterSnapshot) -> bool:
         return False
     states = (await shared_states(fleet, [view.address for view in snapshot.views])).values()
     silent = {member.node_id for member in snapshot.members if not member.reachable}
-    is_mixed = len({bool(state and state.bus) for state in states}) > 1  # Remove in 0.16
-    return not is_mixed and all(state and silent.isdisjoint(state.unsupported) for state in states)
+    return all(state and silent.isdisjoint(state.unsupported) for state in states)
 
 
 def messenger(snapshot: ClusterSnapshot) -> Address:
@@ -76,8 +75,6 @@ async def call_shared(
     Returns the reply for each node that has the change, by address. An error is given for all.
     """
     if (prefix := sharing_prefix(args)) is None or not await can_share(fleet, snapshot):
-        return None
-    if not (prefix or await shares_users(fleet, messenger(snapshot))):  # Remove in 0.16
         return None
     nodes = [view.address for view in snapshot.views]
     try:
@@ -131,17 +128,16 @@ async def give_key(fleet: Fleet, members: Sequence[NodeView], newcomer: Address)
 
 async def require_admitted(fleet: Fleet, nodes: Iterable[NodeView], servers: Collection[str]) -> None:
     """Raises PlanError if a password makes one of `nodes` refuse one of `servers`, or be refused by it."""
-    if (other := next((each for each in sorted(servers) if each and not uses_key(each)), None)) is None:
+    other = min((each for each in servers if each and not is_supported_shoal(each)), default=None)
+    if other is None:
         return
-    views = {view.address: view for view in nodes if uses_key(server_name(view.info))}
+    views = {view.address: view for view in nodes if is_supported_shoal(server_name(view.info))}
     for node, state in (await shared_states(fleet, list(views))).items():
         if state is None or state.bus == "open":
             continue
         lacks_login = await readable_settings(fleet, node, "masterauth") == {"masterauth": ""}
         if views[node].has_joined:
             hint = f"If only trusted hosts reach the bus port, run `{ALLOW_MIXING}`, and give the password."
-        elif is_supported_shoal(other):
-            hint = UPGRADE_FIRST
         else:
             hint = f"If only trusted hosts reach the bus port, give it `{BUS_PROTECTION} no` and masterauth."
         if state.bus != "off":
@@ -154,7 +150,7 @@ async def require_admitted(fleet: Fleet, nodes: Iterable[NodeView], servers: Col
 
 async def require_login(fleet: Fleet, newcomer: NodeView, primary: Address) -> None:
     """Raises PlanError if a node without the key lacks the masterauth that its future shard uses."""
-    if not uses_key(server_name(newcomer.info)):
+    if not is_supported_shoal(server_name(newcomer.info)):
         own, theirs = [await readable_settings(fleet, at, "masterauth") for at in (newcomer.address, primary)]
         if own == {"masterauth": ""} and theirs.get("masterauth"):
             raise PlanError(

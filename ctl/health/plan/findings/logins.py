@@ -7,7 +7,7 @@ Two Shoal nodes of a cluster need no login, since they have its key.
 
 from collections.abc import Iterator, Mapping
 
-from ctl.core.plan.engines import uses_key
+from ctl.core.plan.engines import is_supported_shoal
 from ctl.health.plan.findings.finding import Finding, names
 from ctl.inspection import Account, Inspection
 from ctl.snapshot import Member
@@ -24,7 +24,7 @@ def refused_logins(inspection: Inspection) -> Iterator[Finding]:
         shard = (primary, *snapshot.replicas_of(primary.node_id))
         for node, peer in ((node, peer) for node in shard for peer in shard if node is not peer):
             if all(
-                uses_key(m.server) and m.view and m.view.info.get("cluster_enabled") == "1"
+                is_supported_shoal(m.server) and m.view and m.view.info.get("cluster_enabled") == "1"
                 for m in (node, peer)
             ):
                 continue
