@@ -37,9 +37,6 @@ x-node: &node
     - "16"
     - --cluster-unsharded-databases
     - "yes"
-    # Remove in 0.16: transactions across shards go on while some containers still run 0.14.
-    - --cluster-proxy-transactions
-    - "yes"
     # For the balancer's health checks.
     - --cluster-proxy-ready-port
     - "7380"
@@ -63,8 +60,6 @@ x-node: &node
     - ${SHOAL_NET:-172.30.77}.128/25
     - 127.0.0.1/32
     - --requirepass
-    - ${SHOAL_PASSWORD:-}
-    - --masterauth  # Remove in 0.16: only 0.14 needs it
     - ${SHOAL_PASSWORD:-}
   mem_limit: ${SHOAL_MEMORY:-1g}
   # A large data set takes minutes to save, and to load (start_period).
@@ -171,9 +166,6 @@ services:
       timeout: 3s
       retries: 3
       start_period: 600s
-    # Remove in 0.16: a node-1 of 0.14 holds the host's port until it is replaced.
-    depends_on:
-      node-1: {condition: service_started}
 
   # Joins the nodes and ends. The next time it finds the cluster there, waits until all is well with it, and ends too.
   create:

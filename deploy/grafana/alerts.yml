@@ -40,8 +40,7 @@ groups:
         annotations: {summary: "a replica of {{ $labels.instance }} is {{ $value }} s behind", runbook: "docs/runbook.md#shoalreplicabehind"}
       - alert: ShoalNoReplica
         # A link with port 0 belongs to ctl's archiver, which cannot take over. A spare or a witness needs no replica.
-        # Nodes before 0.11 do not export their own slots.
-        expr: redis_connected_slaves and on (instance) redis_instance_info{role="master"} unless on (instance) redis_connected_slave_offset_bytes{slave_port!="0"} unless on (instance) (redis_cluster_my_slots or redis_cluster_slots_assigned) == 0
+        expr: redis_connected_slaves and on (instance) redis_instance_info{role="master"} unless on (instance) redis_connected_slave_offset_bytes{slave_port!="0"} unless on (instance) redis_cluster_my_slots == 0
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has no replica", runbook: "docs/runbook.md#shoalnoreplica"}

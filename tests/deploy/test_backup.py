@@ -63,6 +63,7 @@ def test_the_cron_job_runs_a_backup(cluster: str, root: Path, tmp_path: Path) ->
     assert "test restore" in run(words[0], str(tmp_path / "b"), *words[2:], SHOAL_ADDR=cluster)
 
 
+@pytest.mark.slow
 def test_the_container_continues_until_it_is_stopped(
     cluster: str, compose: Any, compose_with: Any, tmp_path: Path
 ) -> None:

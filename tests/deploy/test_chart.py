@@ -34,7 +34,7 @@ from waiting import wait_until
 
 pytestmark = [pytest.mark.costly, pytest.mark.needs("kubernetes/helm")]
 
-RELEASED = ROOT / "tests" / "fixtures" / "kubernetes" / "7ad9cb01"
+RELEASED = ROOT / "tests" / "fixtures" / "kubernetes" / "483a011b"
 WORKLOADS = ("StatefulSet", "Deployment", "Job", "CronJob")
 PLACEMENT = {
     "imagePullSecrets": [{"name": "registry"}],
@@ -253,15 +253,14 @@ def namespace(api_server: Path) -> Namespace:
 
 def test_kubectl_upgrades_the_last_release(namespace: Namespace) -> None:
     namespace.kubectl("apply", "-f", RELEASED)
-    secret = namespace.get("secret/shoal")
     applied = namespace.kubectl("apply", "-f", SHIPPED)
     assert "statefulset.apps/shoal configured" in applied
-    assert "networkpolicy.networking.k8s.io/shoal created" in applied
     assert "secret/" not in applied, "a password in the manifest would be known to everybody"
-    assert namespace.get("secret/shoal") == secret
 
 
+@pytest.mark.slow
 def test_helm_adopts_the_last_release_and_never_deletes_the_backups(namespace: Namespace) -> None:
+    namespace.kubectl("create", "secret", "generic", "shoal", "--from-literal=password=secret")
     namespace.kubectl("apply", "-f", RELEASED)
     before = namespace.get("statefulset/shoal")
     values = "passwordSecret=shoal,backups.mode=scheduled,backups.storage=60Gi"
@@ -277,6 +276,7 @@ def test_helm_adopts_the_last_release_and_never_deletes_the_backups(namespace: N
     assert left.split() == ["secret/shoal", "persistentvolumeclaim/shoal-backups"]
 
 
+@pytest.mark.slow
 def test_two_releases_share_a_restricted_namespace(namespace: Namespace) -> None:
     namespace.kubectl("label", "namespace", namespace.name, "pod-security.kubernetes.io/warn=restricted")
     for mode in ("scheduled", "archive"):
@@ -285,7 +285,9 @@ def test_two_releases_share_a_restricted_namespace(namespace: Namespace) -> None
     assert namespace.get("service/archive")["spec"]["selector"] == {"app": "archive"}
 
 
-@pytest.mark.parametrize(("mode", "count"), [("scheduled", 4), ("archive", 3)])
+@pytest.mark.parametrize(
+    ("mode", "count"), [("scheduled", 4), pytest.param("archive", 3, marks=pytest.mark.slow)]
+)
 def test_every_pod_gets_the_settings_for_pods(namespace: Namespace, mode: str, count: int) -> None:
     values = PLACEMENT | {
         "affinity": {"nodeAffinity": ON_ARM},
@@ -328,6 +330,7 @@ def start_pods(namespace: Namespace) -> None:
                 namespace.set_status(f"pvc/{claim['claimName']}", phase="Bound")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["scheduled", "archive"])
 def test_helm_does_not_wait_for_the_first_backup(namespace: Namespace, mode: str) -> None:
     install = ("install", "shoal", CHART, f"--set=password=x,backups.mode={mode}", "--wait", "--timeout=60s")
@@ -339,6 +342,7 @@ def test_helm_does_not_wait_for_the_first_backup(namespace: Namespace, mode: str
         installing.result()
 
 
+@pytest.mark.slow
 def test_upgrades_keep_the_backups_claim(namespace: Namespace) -> None:
     """The pod of a Job cannot change, and a bound claim needs none."""
     values = "password=x,backups.mode=scheduled"
@@ -376,6 +380,7 @@ def test_neither_a_low_pod_count_nor_an_adoption_deletes_members(namespace: Name
     assert "--set pods=3" in namespace.upgrade(f"{values},shards=1,pods=1", fails=True)
 
 
+@pytest.mark.slow
 def test_a_single_member_is_deleted_only_if_a_spare_can_replace_it(namespace: Namespace) -> None:
     namespace.upgrade("password=x,shards=3")
     assert "--set pods=6" in namespace.upgrade("password=x,shards=2,pods=5", fails=True), "no spare yet"

@@ -173,7 +173,7 @@ def test_variables_open_the_cluster_to_other_machines(compose_with: Callable[...
         config = compose.config(service)
         assert config[directives.CLUSTER_ANNOUNCE_HOSTNAME] == "shoal.example.org"
         assert config[directives.CLUSTER_ANNOUNCE_PROXY_ENDPOINT] == "shoal.example.org:6380"
-        assert config[directives.REQUIREPASS] == config[directives.MASTERAUTH] == b"two words"
+        assert config[directives.REQUIREPASS] == b"two words"
         assert service["environment"]["SHOAL_PASSWORD"] == "two words"
         assert service["ports"][0].startswith("0.0.0.0:")
         assert ip_address(compose.address(service)) in ip_network("10.9.8.128/25")

@@ -354,6 +354,7 @@ def test_announced_to_other_machines_with_a_password(site: Callable[..., Site]) 
     assert (status, output) == (1, "port 7000: Connection refused\n")  # it asks the node of its own machine
 
 
+@pytest.mark.slow
 def test_other_machines_are_served_without_a_password_by_choice(site: Callable[..., Site]) -> None:
     if reason := Namespaces.missing():
         pytest.skip(f"another machine needs a namespace: {reason}")
@@ -367,7 +368,7 @@ def test_other_machines_are_served_without_a_password_by_choice(site: Callable[.
     ("path", "has_tls", "loss"),
     [
         ("docker-compose.yml", False, "kill"),
-        ("deploy/one-shard.yml", False, "kill"),
+        pytest.param("deploy/one-shard.yml", False, "kill", marks=pytest.mark.slow),
         pytest.param("deploy/one-shard.yml", True, "link", marks=pytest.mark.slow),
         pytest.param("deploy/one-shard.yml", True, "peers", marks=pytest.mark.slow),
     ],

@@ -123,6 +123,7 @@ tests:
     input_series:
       - {{series: 'redis_cluster_state{{instance="spare"}}', values: 0x20}}
       - {{series: 'redis_cluster_slots_assigned{{instance="spare"}}', values: 0x20}}
+      - {{series: 'redis_cluster_my_slots{{instance="spare"}}', values: 0x20}}
       - {{series: 'redis_instance_info{{instance="spare",role="master"}}', values: 1x20}}
       - {{series: 'redis_connected_slaves{{instance="spare"}}', values: 0x20}}
       - {{series: 'redis_cluster_slots_assigned{{instance="witness"}}', values: 16384x20}}

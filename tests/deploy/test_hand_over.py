@@ -17,7 +17,7 @@ from manifests import ROOT, container, shipped
 from shoal.testing import Cluster, Node
 from waiting import TIMEOUT_S, wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
 @contextmanager
@@ -66,6 +66,7 @@ def test_a_node_that_is_out_of_connections_for_a_moment_still_hands_over() -> No
             assert client.role()[0] == b"slave"
 
 
+@pytest.mark.cache_mode  # snapshots without an AOF
 def test_a_primary_that_cannot_save_still_hands_over() -> None:
     """As on a full volume, where it refuses PING, and would not exit either."""
     config = {"save": "3600 1", "replica-ignore-disk-write-errors": "yes"}

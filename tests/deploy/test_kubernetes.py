@@ -320,6 +320,7 @@ def pods(manifests: Mapping[str, Any], root: Path, tmp_path: Path) -> Iterator[P
         yield made
 
 
+@pytest.mark.slow
 @pytest.mark.needs("ip", "unshare", "nsenter")
 def test_durable_pods_with_tls_and_ipv6_restart_at_new_addresses_and_upload_a_backup(
     root: Path, tmp_path: Path

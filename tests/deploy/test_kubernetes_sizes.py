@@ -85,6 +85,7 @@ def is_rewrite_behind(client: redis.Redis) -> bool:
     )
 
 
+@pytest.mark.slow
 def test_the_backup_job_has_the_memory_to_test_a_full_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -103,6 +104,7 @@ def test_the_backup_job_has_the_memory_to_test_a_full_node(
         assert "a restore cannot be tested here" in CliRunner().invoke(cli, backup).output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("setting", ["yes", "no"])
 def test_temporary_nodes_compress_strings_if_the_cluster_has(
     setting: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

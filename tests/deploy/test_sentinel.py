@@ -107,6 +107,7 @@ def containers(
         process.wait()
 
 
+@pytest.mark.slow
 def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Containers) -> None:
     """With a password that has everything in it which a file could misread."""
     for name in ("server-1", "server-2", "server-3"):
@@ -135,6 +136,7 @@ def test_a_primary_that_was_replaced_comes_back_as_a_replica(containers: Contain
     assert file.stat().st_mode & 0o077 == 0  # it holds the password
 
 
+@pytest.mark.slow
 def test_a_replica_that_restarts_before_its_primary_is_not_promoted(containers: Containers) -> None:
     """It lacks the writes between its own stop and that of the primary, as after a reboot of all machines."""
     for name in ("server-1", "server-2"):
@@ -194,6 +196,7 @@ def test_a_primary_without_its_volume_starts_as_a_replica(containers: Containers
         wait_until(lambda: primary.get("key"), not_yet=NotThere)
 
 
+@pytest.mark.slow
 def test_a_promoted_server_without_its_volume_does_not_copy_the_old_primary(containers: Containers) -> None:
     """It would pass that old data on to its own replica."""
     containers.start("server-3")
@@ -209,6 +212,7 @@ def test_a_promoted_server_without_its_volume_does_not_copy_the_old_primary(cont
             shutil.rmtree(containers.directory / "server-2")
 
 
+@pytest.mark.slow
 def test_a_planned_failover_does_not_promote_a_replica_without_a_link(containers: Containers) -> None:
     """As when servers are restarted in turn, and the replica is not in sync yet."""
     for name in ("server-1", "server-2"):

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.costly
 def pod(volume: Path, port: int, password: str, options: str = "") -> Iterator[redis.Redis]:
     """Saves its configuration at the end, as set-config does."""
     command = ["start-pod", "--bind", "127.0.0.1", "--port", str(port), *options.split()]
-    command += ["--requirepass", password, "--masterauth", password]
+    command += ["--requirepass", password]
     path = f"{ROOT / 'deploy' / 'bin'}:{Path(sys.executable).parent}:{os.environ['PATH']}"
     client = redis.Redis("127.0.0.1", port, password=password)
     with subprocess.Popen(command, cwd=volume, env=os.environ | {"PATH": path}) as node, client:
@@ -48,6 +48,18 @@ def test_protected_mode_returns_when_the_manifest_no_longer_turns_it_off(
             assert client.config_get("protected-mode") == {"protected-mode": expected}
 
 
+def test_masterauth_goes_when_the_manifest_no_longer_has_it(
+    tmp_path: Path, free_port: Callable[[], int]
+) -> None:
+    with pod(tmp_path, free_port(), "p", "--masterauth p") as client:
+        client.config_set("masteruser", "replication")
+    with pod(tmp_path, free_port(), "p") as client:
+        assert client.config_get("masterauth", "masteruser") == {
+            "masterauth": "",
+            "masteruser": "replication",
+        }
+
+
 def test_the_password_of_the_manifest_always_works(tmp_path: Path, free_port: Callable[[], int]) -> None:
     with pod(tmp_path, free_port(), "old") as client:
         client.execute_command("ACL SETUSER default >new")
@@ -59,6 +71,7 @@ def test_the_password_of_the_manifest_always_works(tmp_path: Path, free_port: Ca
         assert client.acl_users() == ["app", "default"]
 
 
+@pytest.mark.slow
 def test_the_output_limit_of_each_class_is_a_setting_of_its_own(
     tmp_path: Path, free_port: Callable[[], int]
 ) -> None:

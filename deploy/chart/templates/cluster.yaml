@@ -171,8 +171,6 @@ spec:
             - 25%
             - --requirepass
             - $(SHOAL_PASSWORD)
-            - --masterauth  # Remove in 0.16: a rolling upgrade from 0.14 needs it
-            - $(SHOAL_PASSWORD)
             # A pod's address changes with every restart but its name does not, so clients are redirected to names.
             - --cluster-announce-ip
             - $(POD_IP)
