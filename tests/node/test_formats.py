@@ -19,6 +19,8 @@ from node.config import table as directives
 from node.config.config import Config
 from node.shared_settings.saved import SavedSettings
 
+pytestmark = pytest.mark.cache_mode  # a durable node would prefer the AOF to the snapshot beside it
+
 FORMATS = Path(__file__).parents[1] / "fixtures" / "formats"
 FOLDERS = sorted(path.parent for path in FORMATS.glob("*/answers.json"))
 

@@ -143,7 +143,10 @@ def test_keys_that_expire_after_the_restart_are_not_missed(upgrade: Upgrade, por
 
 
 @ON_SHOAL
-@pytest.mark.parametrize(("appendonly", "files"), [("no", "dump.rdb"), ("yes", "appendonlydir")])
+@pytest.mark.parametrize(
+    ("appendonly", "files"),
+    [pytest.param("no", "dump.rdb", marks=pytest.mark.slow), ("yes", "appendonlydir")],
+)
 def test_an_older_file_with_the_same_keys_stops_the_upgrade(
     ctl: Any, upgrade: Upgrade, port: int, server: str, appendonly: str, files: str
 ) -> None:
@@ -163,7 +166,7 @@ def test_an_older_file_with_the_same_keys_stops_the_upgrade(
 
 
 @ON_SHOAL
-@pytest.mark.parametrize("appendonly", ["no", "yes"])
+@pytest.mark.parametrize("appendonly", [pytest.param("no", marks=pytest.mark.slow), "yes"])
 def test_a_killed_node_has_its_latest_file(ctl: Any, upgrade: Upgrade, port: int, appendonly: str) -> None:
     ctl("set-config", "appendonly", appendonly, "--yes")
     send(port, "SET a newer")

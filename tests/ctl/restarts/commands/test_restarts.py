@@ -20,7 +20,7 @@ from small_clusters import Create, send
 from verbs import begun
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.guarantee
 
 
 def end(ctl: Any, index: int, number: int = signal.SIGKILL) -> None:

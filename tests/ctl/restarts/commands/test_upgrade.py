@@ -124,6 +124,8 @@ def tripping(tmp_path: Path, redis_server_path: str) -> Callable[..., str]:
     return write
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode  # a durable cluster has been converted by then, which leaves something to roll back
 def test_a_node_unheard_on_the_bus_is_reverted_and_the_upgrade_cancelled(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str, tripping: Callable[..., str]
 ) -> None:
@@ -171,6 +173,7 @@ def test_a_replica_that_is_slow_to_start_is_not_started_twice(
     assert servers(ctl) == {"shoal": 2}
 
 
+@pytest.mark.slow
 def test_another_node_that_dies_is_named_and_the_new_version_is_not_blamed(
     ctl: Any, free_run: Callable[[int], int], tripping: Callable[..., str]
 ) -> None:
@@ -202,6 +205,7 @@ def test_data_that_the_new_server_cannot_read_is_reported_up_front(
     assert "nothing is unfinished" in ctl("resume")
 
 
+@pytest.mark.cache_mode  # it has a snapshot, and no AOF
 @pytest.mark.needs("valkey-9/valkey-server")
 def test_a_lone_node_loads_its_files_and_a_replica_resyncs(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Shoal sends hashes whose fields expire as the replica reads them, and writes them as Redis does."""
@@ -219,7 +223,7 @@ def test_a_lone_node_loads_its_files_and_a_replica_resyncs(ctl: Any, free_run: C
     assert servers(ctl) == {"valkey": 2}
 
 
-@pytest.mark.parametrize("way", ["resume", "rollback"])
+@pytest.mark.parametrize("way", ["resume", pytest.param("rollback", marks=pytest.mark.slow)])
 def test_a_ctl_that_is_killed_with_a_node_down(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str, way: str
 ) -> None:
@@ -234,6 +238,7 @@ def test_a_ctl_that_is_killed_with_a_node_down(
     assert len(done["upgraded"]) >= 2
 
 
+@pytest.mark.slow
 def test_resume_waits_until_a_shards_only_node_is_trusted_again(
     ctl: Any, free_run: Callable[[int], int]
 ) -> None:
@@ -249,6 +254,7 @@ def test_resume_waits_until_a_shards_only_node_is_trusted_again(
     assert ctl.json("resume", "--yes")["upgraded"]
 
 
+@pytest.mark.slow
 def test_ctrl_c_waits_for_the_node_being_restarted(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
@@ -293,6 +299,7 @@ def signalled_upgrade(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.needs("redis-8/redis-server", "valkey-9/valkey-server")
 def test_from_valkey_9_by_way_of_shoal_to_redis_8_and_back(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(6)
@@ -405,6 +412,7 @@ def test_timeout_extends_the_time_of_a_restart_command(
     assert "failed with status 3" in said
 
 
+@pytest.mark.slow
 def test_a_program_that_is_slow_to_print_its_version_is_not_missing(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -432,11 +440,12 @@ def test_the_plan_names_the_changelog_entries_that_apply(
         return " ".join(ctl.json("upgrade", "--restart-command", "true", "--dry-run")["risks"])
 
     assert "changelog" not in risks().lower()
+    monkeypatch.setattr("ctl.core.plan.engines.LAST_RELEASE", "0.14")  # 0.15 has entries with conditions
     monkeypatch.setattr("ctl.snapshot.Member.server", "shoal 0.14.0")
     before = risks()
     assert "Changelog 0.15.0: " in before
     assert "Changelog 0.14.0: " not in before
-    ctl("set-config", "save", "", "--yes")
+    ctl("set-config", "cache", "yes", "appendonly", "no", "save", "", "--yes")
     assert ("`kept-…` copies" in before, "`kept-…` copies" in risks()) == (True, False)
     assert "node.modules.api" not in before
 
@@ -446,14 +455,14 @@ def test_nodes_before_the_last_release_are_refused(
 ) -> None:
     ctl("create", "--nodes", "2", "--base-port", str(free_run(2)))
     record = (ctl.directory / "cluster.json").read_text()
-    older = "sh -c 'echo Shoal server v=0.13.0'"
-    assert "shoal 0.13.0 is too old" in ctl("upgrade", "--server", older, "--yes", status=1)
-    monkeypatch.setattr("ctl.snapshot.Member.server", "shoal 0.13.0")
+    older = "sh -c 'echo Shoal server v=0.14.0'"
+    assert "shoal 0.14.0 is too old" in ctl("upgrade", "--server", older, "--yes", status=1)
+    monkeypatch.setattr("ctl.snapshot.Member.server", "shoal 0.14.0")
     for options in ("--yes", "--dry-run", "--restart-command false --yes"):
         refusal = " ".join(ctl("upgrade", *options.split(), status=1).split())
         assert "Stop all nodes, install the new version, and start them" in refusal
         assert "lose their data, unless you back it up" in refusal
-    assert "shoal 0.13.0 and shoal" in ctl("add-node", "--yes", status=1)
+    assert "shoal 0.14.0 and shoal" in ctl("add-node", "--yes", status=1)
     assert (ctl.directory / "cluster.json").read_text() == record, "the same processes run"
 
 
@@ -461,7 +470,7 @@ def test_no_node_starts_beside_outdated_ones(ctl: Any, free_run: Callable[[int],
     ctl("create", "--nodes", "2", "--base-port", str(port := free_run(2)))
     ctl("stop", str(port + 1))
     record = ctl.directory / "cluster.json"
-    record.write_text(record.read_text().replace(f"shoal {SHOAL_VERSION}", "shoal 0.13.0"))
+    record.write_text(record.read_text().replace(f"shoal {SHOAL_VERSION}", "shoal 0.14.0"))
     assert "cannot be in one cluster" in ctl("start", status=1)
     with pytest.raises(CtlError, match="cannot be in one cluster"):
         start_node(ctl.cluster, port + 2)
