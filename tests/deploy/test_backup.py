@@ -98,6 +98,7 @@ def archiver_options(root: Path) -> list[str]:
     return line.split()[4:]
 
 
+@pytest.mark.slow
 def test_the_archiver_continues_the_series_until_it_is_stopped(
     cluster: str, root: Path, tmp_path: Path
 ) -> None:

@@ -322,7 +322,8 @@ def outside(site: Site, host: str) -> list[str]:
     return [f"{host}:{compose_port(service)}" for service in site.compose.nodes.values()]
 
 
-@pytest.mark.parametrize("kind", [Namespaces, pytest.param(Loopback, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [Namespaces, Loopback])
 def test_compose_up_serves_this_machine_and_containers(site: Callable[..., Site], kind: type[Site]) -> None:
     """With no variable set. A second `up` finds the cluster and is content."""
     here = site(kind)

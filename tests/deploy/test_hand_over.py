@@ -52,6 +52,7 @@ def test_the_last_node_of_a_shard_waits_for_the_other_and_hands_over() -> None:
         assert lost.call("GET", "key") == b"written meanwhile"
 
 
+@pytest.mark.slow
 def test_a_node_that_is_out_of_connections_for_a_moment_still_hands_over() -> None:
     with Cluster(shards=1, replicas=2, voters=True) as cluster:
         primary = cluster.primary_of("key")
@@ -100,6 +101,7 @@ def test_a_durable_primary_that_refuses_reads_still_waits() -> None:
             assert "waiting to stop" in hook.stdout.readline()
 
 
+@pytest.mark.slow
 def test_a_busy_script_does_not_end_the_wait() -> None:
     with Cluster(shards=1, replicas=2, voters=True, config={"busy-reply-threshold": 1}) as cluster:
         primary, [lost, _] = cluster.primary_of("key"), cluster.replicas_of("key")

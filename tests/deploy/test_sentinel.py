@@ -160,6 +160,7 @@ def test_a_replica_that_restarts_before_its_primary_is_not_promoted(containers: 
             wait_until(lambda: replica.get("key"), "the write is replicated", not_yet=NotThere)
 
 
+@pytest.mark.slow
 def test_a_replica_outlasts_the_volume_of_its_primary(containers: Containers) -> None:
     for name in ("server-1", "server-2"):
         containers.start(name)
