@@ -235,6 +235,7 @@ def server(free_port: Callable[[], int], tmp_path_factory: pytest.TempPathFactor
             directory = tmp_path_factory.mktemp("compat")
             port, log = free_port(), directory / "server.log"
             options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(directory)]
+            options += ["--cache", "yes"] if name == OURS else []  # its judges have no AOF either
             with log.open("wb") as output:
                 process = subprocess.Popen([*command, *options], stdout=output, stderr=output)
             started[name] = Server(port, log, process)

@@ -21,6 +21,8 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # Redis and Valkey are members only of caches
+
 SLOT = key_slot(b"tag")
 OTHER = (SLOT + 1) % 16384
 FOREIGN = 16383

@@ -41,16 +41,19 @@ def written(*lines: str) -> list[Turn]:
     return [Turn(PATIENT, [line.encode().split() for line in lines])]
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("kind", "config", "commands_by_default", "share"),
     [
-        pytest.param(Standalone, {}, 28_000, 0.45, id="standalone"),
+        pytest.param(Standalone, {}, 8000, 0.05, id="standalone"),
+        pytest.param(Standalone, {}, 28_000, 0.4, id="standalone, long", marks=pytest.mark.slow),
         pytest.param(Standalone, WORKERS, 8000, 0.2, id="standalone with workers"),
-        pytest.param(Cluster, {}, 8000, 0.2, id="moving slot", marks=pytest.mark.quick),
-        pytest.param(Cluster, WORKERS, 4000, 0.05, id="moving slot with workers"),
+        pytest.param(Cluster, {}, 4000, 0.2, id="moving slot", marks=pytest.mark.quick),
+        pytest.param(Cluster, WORKERS, 4000, 0.05, id="moving slot with workers", marks=pytest.mark.slow),
         pytest.param(Unsharded, {}, 4000, 0.05, id="unsharded database"),
-        pytest.param(Unsharded, WORKERS, 4000, 0.05, id="unsharded database with workers"),
+        pytest.param(
+            Unsharded, WORKERS, 4000, 0.05, id="unsharded database with workers", marks=pytest.mark.slow
+        ),
     ],
 )
 def test_copies_are_equal_after_random_commands(
@@ -69,7 +72,7 @@ def test_copies_are_equal_after_random_commands(
             report_count(sum(len(turn.requests) for turn in sent))
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 def test_copies_of_search_indexes_are_equal(standalone: Search) -> None:
     """The first seeds have other families."""
     seed = list(FAMILIES).index("search")

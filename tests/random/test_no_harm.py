@@ -11,7 +11,6 @@ import pytest
 from no_harm.run import run
 from no_harm.scenario import AMOUNTS, choose
 from random_commands.seeds import seeds
-from seeded import slow_after
 
 FIXED_SEEDS = (10941, 11299)
 COMMANDS_PER_SEED = 100_000
@@ -19,8 +18,8 @@ COMMANDS_PER_SEED = 100_000
 SEEDS = [*FIXED_SEEDS, *seeds(6 * COMMANDS_PER_SEED, COMMANDS_PER_SEED)]
 
 
-@pytest.mark.costly
-@pytest.mark.parametrize("seed", slow_after(len(FIXED_SEEDS), SEEDS))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
 def test_no_verb_does_harm(seed: int, tmp_path: Path) -> None:
     run(choose(seed), tmp_path)
 

@@ -11,6 +11,7 @@ from random_commands import Generator, duel, surviving
 from random_commands.nodes import Servers
 from random_commands.scripts import unwrapped
 from random_commands.seeds import seeds
+from seeded import slow_after
 from shoal import testing
 from waiting import wait_until
 from wire import Wire
@@ -61,7 +62,7 @@ def test_replies_equal_those_of_the_owner(
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize("workers", ["1", "3"])
+@pytest.mark.parametrize("workers", slow_after(1, ["1", "3"]))
 @pytest.mark.parametrize("prefix", [b"{tag}", b""], ids=["one slot", "many slots"])
 def test_no_command_ends_a_node(
     servers: Servers,
@@ -80,8 +81,8 @@ def test_no_command_ends_a_node(
         servers.close()
 
 
-@pytest.mark.costly
-@pytest.mark.parametrize("workers", ["1", "3"])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("workers", slow_after(1, ["1", "3"]))
 def test_transactions_and_pipelines_across_shards_equal_those_of_one_server(
     workers: str, report_count: Callable[[int], None]
 ) -> None:

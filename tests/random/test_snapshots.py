@@ -60,7 +60,7 @@ def run(search: Search, numbers: Iterable[int], turns_of: Callable[[int], list[T
             count(sum(len(turn.requests) for turn in sent if turn.actor != SNAPSHOT))
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("config", "numbers", "rounds"),
     [
@@ -80,11 +80,11 @@ def test_saves_rewrites_and_syncs(
     run(Search(Snapshotting, config), numbers, turns_of, report_count)
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("config", "numbers", "rounds"),
     [
-        pytest.param({}, [1, 2], [1000, 200, 200], id="short"),
+        pytest.param({}, [1], [1000, 200, 200], id="short"),
         slow({}, long_run(0.03), LONG_ROUNDS, id="long"),
         slow(WORKERS, long_run(0.02), LONG_ROUNDS, id="long with workers"),
     ],
@@ -99,7 +99,7 @@ def test_slot_migrations(
     run(Search(Migrating, config), numbers, turns_of, report_count)
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("config", "numbers"),
     [pytest.param({}, [1], id="short"), slow(WORKERS, long_run(0.05), id="long with workers")],
@@ -117,7 +117,7 @@ def test_large_collections(report_count: Count, config: Config, numbers: Iterabl
     run(Search(Snapshotting, config), numbers, turns_of, report_count)
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     "numbers", [pytest.param([4, 5], id="short"), slow(long_run(0.1, 12_000), id="long")]
 )

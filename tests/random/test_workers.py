@@ -31,6 +31,11 @@ WORKERS = {"worker-threads": 8, "min-replicas-acknowledge-timeout": 3_600_000}
 ONE_THREAD = {"worker-threads": 1}
 
 
+def first_and_further(count: int, numbers: range) -> pytest.MarkDecorator:
+    further = pytest.param(numbers[count:], id="further seeds", marks=pytest.mark.slow)
+    return pytest.mark.parametrize("numbers", [pytest.param(numbers[:count], id="first seeds"), further])
+
+
 @contextmanager
 def naming(seed: int, node: Node) -> Iterator[None]:
     try:
@@ -78,13 +83,14 @@ def data_of(node: Node) -> DataSet:
     return data_set
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
+@first_and_further(4, seeds(11 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1))
 def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
-    servers: Servers, report_count: Callable[[int], None]
+    servers: Servers, report_count: Callable[[int], None], numbers: range
 ) -> None:
     primary, replica = servers.node("primary", WORKERS), servers.node("replica", ONE_THREAD)
     loader = servers.node("loader", {**ONE_THREAD, "appendonly": "yes", "import-mode": "yes"}).server
-    for seed in seeds(11 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
+    for seed in numbers:
         with naming(seed, primary):
             report_count(run_crowd(primary, replica, seed, lambda _: True))
             original = read_data_set(primary)
@@ -99,7 +105,7 @@ def test_a_replica_and_the_replayed_aof_have_the_data_of_the_workers(
                 loaded.check_health()
 
 
-@pytest.mark.costly
+@pytest.mark.guarantee
 def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
     servers: Servers, report_count: Callable[[int], None]
 ) -> None:
@@ -122,15 +128,16 @@ def test_a_replica_in_a_cluster_has_the_data_of_the_workers(
 
 
 @pytest.mark.costly
+@first_and_further(3, seeds(9 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1))
 def test_valkey_as_a_replica_has_the_data_of_the_workers(
-    servers: Servers, report_count: Callable[[int], None]
+    servers: Servers, report_count: Callable[[int], None], numbers: range
 ) -> None:
     config = {"repl-timeout": 3600, "repl-diskless-load": "swapdb"}  # else each sync takes a second
     peer = servers.enter_context(testing.Node(server=program("valkey-9/valkey-server"), config=config))
     valkey = servers.control("Valkey", peer)
     primary = servers.node("primary", {**WORKERS, "rdb-field-expiry": "valkey"})
     is_wanted = steps_for(valkey)
-    for seed in seeds(9 * STEPS_PER_SEED, STEPS_PER_SEED, share=0.1):
+    for seed in numbers:
         with naming(seed, primary):
             report_count(run_crowd(primary, valkey, seed, is_wanted))
             compare(without_redis_fields(read_data_set(primary)), without_redis_fields(data_of(valkey)))

@@ -15,10 +15,12 @@ from waiting import wait_until
 from wire import Wire
 
 CONFIG = {
-    "appendfsync": "no", "repl-timeout": 3600, "replica-refuse-empty-primary": "no",
+    "repl-timeout": 3600, "replica-refuse-empty-primary": "no",
     "stream-idmp-duration": 86_400, "busy-reply-threshold": 3_600_000, "cluster-node-timeout": 3_600_000,
 }  # fmt: skip
 """No timeout ends anything, however loaded the machine is."""
+_STANDALONE = {**CONFIG, "cache": "yes", "appendfsync": "no"}
+"""These nodes replicate asynchronously, and some switch their AOF on and off."""
 _ERROR_COUNTERS = ("internal_errors", "unexpected_error_replies")
 
 
@@ -115,11 +117,12 @@ class Servers(ExitStack):
     """Starts nodes with CONFIG. Closing it stops them and closes the connections."""
 
     def node(self, name: str, config: Config) -> Node:
-        return self.control(name, self.enter_context(testing.Node(config={**CONFIG, **config})))
+        return self.control(name, self.enter_context(testing.Node(config={**_STANDALONE, **config})))
 
     def cluster(self, config: Config, replicas: int = 0) -> testing.Cluster:
-        """It has one shard."""
-        return self.enter_context(testing.Cluster(shards=1, replicas=replicas, config={**CONFIG, **config}))
+        """It has one shard, and the default mode even if `config` asks for an AOF."""
+        config = {**CONFIG, "cache": "no", **config}
+        return self.enter_context(testing.Cluster(shards=1, replicas=replicas, config=config))
 
     def control(self, name: str, server: testing.Server) -> Node:
         return self.enter_context(closing(Node(name, server)))
