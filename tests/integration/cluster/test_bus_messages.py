@@ -16,6 +16,8 @@ from shoal import testing
 from waiting import wait_until
 from wire import Wire, packed
 
+pytestmark = pytest.mark.quick
+
 HEADER = Header("a" * 40, NodeFlag.PRIMARY | NodeFlag.LIGHT_PUBLISH_SUPPORTED, 0, 0, 0, SlotSet(), port=1)
 LIGHT = wire.encode(Publish(None, b"news", b"hello"))
 FULL = wire.encode(Publish(HEADER, b"news", b"hello"))

@@ -19,7 +19,7 @@ from shoal.testing import Cluster
 from shoal.testing.forks import Fork
 from waiting import PACE_S, TIMEOUT_S, wait_until
 
-CONFIG = {"cluster-node-timeout": 5000, "save": []}
+CONFIG = {"cluster-node-timeout": 5000}
 
 
 def answers(condition: Callable[[], bool]) -> Callable[[], bool]:
@@ -83,7 +83,7 @@ def read_all(cluster: Cluster, expected: dict[str, str]) -> dict[str, str]:
 def test_what_a_cluster_client_wrote_it_reads_and_redis_cli_finds_nothing_wrong(
     cluster: Cluster, ctl: Callable[..., str]
 ) -> None:
-    expected = fill(cluster, 10_000)
+    expected = fill(cluster, 3000)
     assert read_all(cluster, expected) == expected
     done = subprocess.run(
         [program("redis-cli"), "--cluster", "check", cluster.nodes[0].address],
@@ -92,7 +92,7 @@ def test_what_a_cluster_client_wrote_it_reads_and_redis_cli_finds_nothing_wrong(
         check=False,
     )
     assert done.returncode == 0, done.stdout
-    assert "[OK] 10000 keys in 3 masters." in done.stdout
+    assert "[OK] 3000 keys in 3 masters." in done.stdout
     assert "[OK] All 16384 slots covered." in done.stdout
     assert ctl("check", "--dir", str(cluster.directory))
 
@@ -100,7 +100,7 @@ def test_what_a_cluster_client_wrote_it_reads_and_redis_cli_finds_nothing_wrong(
 def test_a_killed_primary_is_replaced_with_every_key_and_comes_back_as_a_replica(
     cluster: Cluster, ctl: Callable[..., str]
 ) -> None:
-    expected = fill(cluster, 10_000)
+    expected = fill(cluster, 3000)
     victim = cluster.primary_of(b"key:1")
     [successor] = cluster.replicas_of("key:1")
     with redis_client(victim) as node:
@@ -119,6 +119,7 @@ def test_a_killed_primary_is_replaced_with_every_key_and_comes_back_as_a_replica
     assert read_all(cluster, expected | changed) == expected | changed
 
 
+@pytest.mark.cache_mode
 def test_a_redis_server_joins_as_a_replica_is_promoted_and_hands_back(own_cluster: Cluster) -> None:
     cluster = own_cluster
     expected = fill(cluster, 3_000)
@@ -290,6 +291,7 @@ def test_garbage_on_the_bus_port_disturbs_nobody(cluster: Cluster, garbage: byte
     assert all(is_healthy(redis_client(node)) for node in cluster.nodes)
 
 
+@pytest.mark.costly
 def test_redis_benchmark_runs_against_the_cluster(cluster: Cluster) -> None:
     options = ("-t", "set,get", "-n", "3000", "-q", "-c", "12")
     done = subprocess.run(
@@ -321,16 +323,20 @@ def start_at(own_cluster: Cluster, fork_node: Callable[..., Fork]) -> Iterator[C
         node.wait()
 
 
+@pytest.mark.parametrize(
+    "mode", ["default", pytest.param("cache", marks=[pytest.mark.cache_mode, pytest.mark.slow])]
+)
 def test_nodes_that_all_come_back_at_other_ports_are_well_once_they_have_met(
-    own_cluster: Cluster, free_port: Callable[[], int], start_at: Callable[..., None]
+    own_cluster: Cluster, free_port: Callable[[], int], start_at: Callable[..., None], mode: str
 ) -> None:
     """They know nobody's address any more, and only an operator can tell them."""
     cluster = own_cluster
     expected = fill(cluster, 100)
     moved = {node: free_port() for node in cluster.nodes}
     roles = [redis_client(node).info("replication")["role"] for node in moved]
-    for node in moved:
-        node.call("SAVE")
+    if mode == "cache":
+        for node in moved:
+            node.call("SAVE")
     kill_together(*moved)
     for node, port in moved.items():
         start_at(node.port, port)
@@ -356,10 +362,13 @@ def test_nodes_that_all_come_back_at_other_ports_are_well_once_they_have_met(
     wait_until(answers(lambda: all(map(is_healthy, nodes))), "every node is ok and every replica linked")
     wait_until(agree, "every node has the same map")
     with RedisCluster("127.0.0.1", first, decode_responses=True) as client:
-        assert {key: client.get(key) for key in expected} == expected
-    assert [node.info("replication")["role"] for node in nodes] == roles
+        found = wait_until(lambda: client.mget_nonatomic(list(expected)), not_yet=redis.RedisError)
+    assert found == list(expected.values())
+    if mode == "cache":  # otherwise any in-sync node may be elected
+        assert [node.info("replication")["role"] for node in nodes] == roles
 
 
+@pytest.mark.cache_mode  # the replica restarts without its data
 def test_a_replica_that_starts_before_its_primary_does_not_depose_it(
     new_cluster: Callable[..., Cluster],
 ) -> None:

@@ -9,8 +9,11 @@ import redis
 
 from gossip.slots import key_slot
 from programs import program
+from seeded import slow_after
 from shoal.testing import Cluster
 from waiting import wait_until
+
+pytestmark = pytest.mark.costly
 
 VALKEY = "valkey-9/valkey-server"
 MARK = re.compile(r"^[^-]+-")
@@ -107,6 +110,7 @@ def test_clusterscan_needs_a_cluster(ready_node: Callable[..., Any]) -> None:
     assert "cluster support disabled" in call(connect(ready_node()), "CLUSTERSCAN", "0")
 
 
+@pytest.mark.cache_mode
 def test_a_scan_goes_through_a_mixed_cluster(new_cluster: Callable[..., Cluster]) -> None:
     """A slot moves between two steps: its new owner begins it anew, since it hashes otherwise."""
     nodes = list(map(connect, new_cluster(3, server=[program(VALKEY), None, None]).nodes))
@@ -128,7 +132,7 @@ def test_a_scan_goes_through_a_mixed_cluster(new_cluster: Callable[..., Cluster]
     assert (left[0], sorted(left[1])) == ("0", sorted(keys[500:]))
 
 
-@pytest.mark.parametrize("mode", [(), ("SYNC",), ("ASYNC",)])
+@pytest.mark.parametrize("mode", slow_after(1, [(), ("SYNC",), ("ASYNC",)]))
 def test_a_slot_is_flushed(new_cluster: Callable[..., Cluster], mode: tuple[str, ...]) -> None:
     """Replicas and those who watch or cache a key hear of it."""
     node, replica = map(connect, new_cluster(1, replicas=1).nodes)
@@ -168,11 +172,12 @@ def test_a_replica_of_no_one_is_an_empty_primary(new_cluster: Callable[..., Clus
     wait_until(lambda: not call(node, "CLUSTER REPLICAS", name), "its primary of before knows")
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("order", "config"),
     [
-        ("RESET", {"appendonly": "yes", "appendfsync": "always", "rename-command": 'FLUSHALL ""'}),
-        ("REPLICATE NO ONE", {"save": "3600 1"}),
+        ("RESET", {"rename-command": 'FLUSHALL ""'}),
+        pytest.param("REPLICATE NO ONE", {"save": "3600 1"}, marks=pytest.mark.cache_mode),
     ],
     ids=["aof", "rdb"],
 )

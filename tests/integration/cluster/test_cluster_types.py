@@ -10,6 +10,8 @@ from redis.cluster import RedisCluster
 from connections import cluster_client
 from shoal.testing import Cluster
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.fixture(scope="module")
 def client() -> Iterator[RedisCluster]:

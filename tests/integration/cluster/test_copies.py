@@ -6,7 +6,7 @@ import shutil
 import signal
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -17,7 +17,9 @@ from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode, RedisCluster
 from redis.retry import Retry
 
+from connections import RawClient
 from modes import WITH_A_REPLICA
+from seeded import slow_after
 from waiting import PACE_S, freeze, wait_until
 
 DIRECTIVES = (
@@ -26,6 +28,7 @@ DIRECTIVES = (
     "min-replicas-acknowledge-timeout=60000",
 )
 """An original that is silent for the node timeout is replaced by its copy."""
+MODES = {"default": (), "with a replica": WITH_A_REPLICA, "cache": ("--cache",)}
 CLIENT_WRITES = 10
 """Then another client begins, which asks for the map of slots."""
 
@@ -86,13 +89,9 @@ def stored_new_keys(ports: list[int]) -> set[str]:
     """Like `new_keys`. A durable primary that does not lead refuses KEYS, as its data may be stale."""
     keys = set()
     for port in ports:
-        with (
-            redis.Redis(port=port, decode_responses=True) as node,
-            node.pipeline(transaction=False) as pipeline,
-        ):
-            for slot in range(16384):
-                pipeline.execute_command("CLUSTER GETKEYSINSLOT", slot, 1_000_000)
-            keys.update(*pipeline.execute())
+        with closing(RawClient(("127.0.0.1", port))) as node:
+            node.send(b"".join(b"CLUSTER GETKEYSINSLOT %d 1000000\r\n" % slot for slot in range(16384)))
+            keys.update(key.decode() for _ in range(16384) for key in node.reply())
     return {key for key in keys if key.startswith("new:")}
 
 
@@ -110,15 +109,14 @@ def wait_until_refused(copies: list[int]) -> None:
     )
 
 
-@pytest.fixture(params=["ordinary", "durable"])
+@pytest.fixture
 def original(
     request: pytest.FixtureRequest, free_port: Callable[[], int], tmp_path: Path, ctl: Callable[..., str]
 ) -> Iterator[Original]:
     directory = tmp_path / "original"
     position = ["--dir", str(directory)]
     options = [f"--base-port={free_port()}", *(f"--node-option={each}" for each in DIRECTIVES)]
-    mode = WITH_A_REPLICA if request.param == "durable" else ()
-    made = json.loads(ctl("create", "--json", "--timeout", "120", *options, *mode, *position))
+    made = json.loads(ctl("create", "--json", "--timeout", "120", *options, *MODES[request.param], *position))
     yield Original(directory, [int(each["address"].rsplit(":", 1)[1]) for each in made["nodes"]])
     ctl("destroy", "--yes", "--timeout", "0.5", *position)
 
@@ -144,6 +142,7 @@ def start_copy(
     return start
 
 
+@pytest.mark.parametrize("original", slow_after(1, MODES), indirect=True)
 def test_clients_of_the_original_write_to_no_copy(
     original: Original, start_copy: Callable[[int], int]
 ) -> None:
@@ -173,7 +172,7 @@ def test_clients_of_the_original_write_to_no_copy(
         assert {address for address in members(copied) if address != ":0"} == {f"127.0.0.1:{copied}"}
 
 
-@pytest.mark.parametrize("original", ["durable"], indirect=True)
+@pytest.mark.parametrize("original", slow_after(1, ["default", "with a replica"]), indirect=True)
 def test_what_was_acknowledged_outlives_a_primary_whose_copy_runs(
     original: Original, start_copy: Callable[[int], int], ctl: Callable[..., str]
 ) -> None:
@@ -194,7 +193,13 @@ def test_what_was_acknowledged_outlives_a_primary_whose_copy_runs(
 
 @pytest.mark.parametrize(
     ("original", "in_place"),
-    [("ordinary", False), ("durable", False), ("durable", True)],
+    [
+        ("cache", False),
+        ("default", True),
+        pytest.param("default", False, marks=pytest.mark.slow),
+        pytest.param("with a replica", True, marks=pytest.mark.slow),
+        pytest.param("with a replica", False, marks=pytest.mark.slow),
+    ],
     indirect=["original"],
 )
 def test_a_primary_started_from_old_files_overwrites_no_replica(

@@ -15,6 +15,8 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 DATABASES = (0, 1, 3)
 KEYS = [f"k{number}" for number in range(300)]
 CONFIG = {"cluster-databases": 4, "cluster-node-timeout": 10_000}
@@ -77,6 +79,7 @@ def cluster(new_cluster: Callable[..., Cluster]) -> Cluster:
     return new_cluster(3, CONFIG, replicas=1)
 
 
+@pytest.mark.guarantee
 def test_all_databases_move_fail_over_and_come_back(
     cluster: Cluster, ctl: Callable[..., str], tmp_path: Any
 ) -> None:
@@ -108,6 +111,7 @@ def test_all_databases_move_fail_over_and_come_back(
     assert is_whole(alive)
 
 
+@pytest.mark.slow
 def test_valkey_cli_moves_all_databases(cluster: Cluster) -> None:
     first = cluster.nodes[0].port
     fill(first)
@@ -152,6 +156,7 @@ def contents(port: int) -> dict[int, dict[str, str]]:
     return {db: there for db, there in found.items() if there}
 
 
+@pytest.mark.cache_mode
 def test_a_slot_goes_to_valkey_and_back_with_all_databases(pair: tuple[int, int]) -> None:
     """Writes go on meanwhile, each in its own database."""
     valkey, shoal = pair
@@ -175,6 +180,7 @@ def test_a_slot_goes_to_valkey_and_back_with_all_databases(pair: tuple[int, int]
         eventually(lambda source=source: contents(source) == {}, "the source has deleted its keys")
 
 
+@pytest.mark.cache_mode
 def test_keys_of_an_open_slot_are_looked_for_in_their_database(pair: tuple[int, int]) -> None:
     """A transaction's where its SELECTs lead. MOVE and COPY to another database have to wait."""
     replies = []
@@ -203,6 +209,7 @@ def test_keys_of_an_open_slot_are_looked_for_in_their_database(pair: tuple[int, 
     assert replies[0] == replies[1] == ["of 1", "AskError", "TryAgainError", "TryAgainError", "of 1"]
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("ours_follows", [True, False])
 def test_replicas_of_each_other_have_all_databases(mixed: Cluster, ours_follows: bool) -> None:
     """From the snapshot and from the stream behind it."""
@@ -235,6 +242,7 @@ def test_replicas_of_each_other_have_all_databases(mixed: Cluster, ours_follows:
     assert set(contents(primary.port)) == {0, 1, 2, 3}
 
 
+@pytest.mark.cache_mode  # it loads a snapshot
 def test_a_file_with_more_databases_than_there_are_is_refused(ready_node: Any, start_node: Any) -> None:
     alone = ready_node()
     with client(alone.port, 3) as node:

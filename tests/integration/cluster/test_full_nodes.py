@@ -14,6 +14,8 @@ from ctl.cli import cli
 from shoal.testing import Cluster, Error, Tls
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 
 @pytest.mark.parametrize("is_secured", [False, True], ids=["plain", "TLS and a password"])
 def test_members_and_ctl_still_connect(

@@ -11,14 +11,15 @@ from gossip.messages import Header, MessageType, Ping, Publish
 from gossip.slots import SlotSet
 from programs import server_program
 from shoal import testing
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 PASSWORD = {"requirepass": "secret"}
 ALL = ("on", "~*", "&*", "+@all")
 
 
 def ask(node, password, *request, user=None):
-    with redis.Redis(port=node.port, username=user, password=password, protocol=2, retry=None) as client:
+    login = {"username": user, "password": password}
+    with redis.Redis(port=node.port, **login, protocol=2, retry=None, socket_timeout=TIMEOUT_S) as client:
         client.response_callbacks.clear()
         return client.execute_command(*request)
 
@@ -100,9 +101,16 @@ def test_wrong_proofs_are_logged_and_open_nothing(protected):
 
 
 @pytest.mark.parametrize(
-    "change", ["CONFIG SET requirepass new", "ACL SETUSER default off", "ACL SETUSER default -@dangerous"]
+    ("password", "change"),
+    [
+        ("", "CONFIG SET requirepass new"),
+        ("secret", "ACL SETUSER default off"),
+        ("secret", "ACL SETUSER default -@dangerous"),
+        pytest.param("secret", "CONFIG SET requirepass new", marks=pytest.mark.slow),
+        pytest.param("", "ACL SETUSER default off", marks=pytest.mark.slow),
+        pytest.param("", "ACL SETUSER default -@dangerous", marks=pytest.mark.slow),
+    ],
 )
-@pytest.mark.parametrize("password", ["secret", ""])
 def test_no_change_of_users_cuts_a_member_off(change, password):
     def admin(node, *request):
         return ask(node, "ops", *request, user="ops")
@@ -114,15 +122,20 @@ def test_no_change_of_users_cuts_a_member_off(change, password):
         old, other, new, _ = cluster.nodes
         tag = next(key for key in "abcd" if cluster.primary_of(key) is old)
         ids = {node: node.node_id for node in cluster.nodes}
-        with redis.Redis(port=cluster.proxy_port, password=password or None) as proxy:
+        with redis.Redis(
+            port=cluster.proxy_port, password=password or None, socket_timeout=TIMEOUT_S
+        ) as proxy:
             proxy.execute_command("ACL", "SETUSER", "ops", ">ops", *ALL)
-            proxy.execute_command(*change.split())
+            # A first password is refused unless all nodes answer within half a second.
+            wait_until(lambda: proxy.execute_command(*change.split()), not_yet=redis.ResponseError)
         for node in cluster.nodes:
             admin(node, "CLIENT", "KILL", "TYPE", "REPLICA")
         wait_until(lambda: follows(new))
         admin(new, "CLUSTER", "FAILOVER")
         wait_until(lambda: admin(old, "ROLE")[0] == b"slave" and follows(old), "the old primary follows")
-        with redis.Redis(port=cluster.proxy_port, username="ops", password="ops") as proxy:
+        with redis.Redis(
+            port=cluster.proxy_port, username="ops", password="ops", socket_timeout=TIMEOUT_S
+        ) as proxy:
             assert proxy.mset(dict.fromkeys("abcd", 1))
             slot = cluster.slot_of(tag)
             admin(new, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", ids[other])
@@ -235,6 +248,7 @@ def test_a_proof_cannot_be_relayed_from_another_address(protected, free_port):
     assert known_by(first) == 2
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("peer", ["redis-8/redis-server", "valkey-9/valkey-server"])
 def test_redis_and_valkey_join_only_by_an_explicit_choice(peer):
     config = PASSWORD | {"masterauth": "secret"}

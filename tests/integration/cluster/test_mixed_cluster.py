@@ -23,6 +23,8 @@ from programs import program, server_program
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
+pytestmark = pytest.mark.costly
+
 REDIS, VALKEY, SHOAL = "redis-8/redis-server", "valkey-9/valkey-server", "shoal"
 NODE_TIMEOUT_MS = 3000
 NODE = {"cluster-node-timeout": NODE_TIMEOUT_MS}
@@ -40,6 +42,7 @@ def ask(node: Server, *args: str | int) -> Any:
         return client.execute_command(*str(args[0]).split(), *args[1:])
 
 
+@pytest.mark.cache_mode
 def test_nodes_of_redis_8_join_and_agree_on_their_secret(new_cluster: Callable[..., Cluster]) -> None:
     """It stands where Valkey has an address for clients. We announce one, and no node of Redis may take that
     for a smaller secret.
@@ -53,6 +56,7 @@ def test_nodes_of_redis_8_join_and_agree_on_their_secret(new_cluster: Callable[.
     assert "Closing cluster bus link" not in ours.log
 
 
+@pytest.mark.cache_mode
 def test_clients_get_the_ports_that_nodes_of_valkey_9_announce(new_cluster: Callable[..., Cluster]) -> None:
     """And those of Valkey report what we announce."""
     announced = [{"cluster-announce-client-port": port} for port in (30002, 30001)]
@@ -177,6 +181,8 @@ def write_confirmed(server: Server, name: str) -> dict[str, str]:
     return written
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_nodes_of_three_kinds_replace_each_other(new_cluster: Callable[..., Cluster]) -> None:
     """Each kind leads a shard and follows in one. Primaries are killed, replicas of another kind take over,
     who was killed comes back as a replica; then each shard is handed over, back and forth.
@@ -209,6 +215,7 @@ def test_nodes_of_three_kinds_replace_each_other(new_cluster: Callable[..., Clus
         assert {key: client.get(key) for key in expected} == expected
 
 
+@pytest.mark.cache_mode
 def test_ctl_repeats_a_takeover_that_the_others_have_undone(
     new_cluster: Callable[..., Cluster], ctl: Callable[..., str]
 ) -> None:
@@ -227,7 +234,15 @@ def test_ctl_repeats_a_takeover_that_the_others_have_undone(
     assert successor.log.count("Failover election won") == 3, "one of them was undone"
 
 
-@pytest.mark.parametrize(("leader", "follower"), [(SHOAL, SHOAL), (SHOAL, VALKEY), (VALKEY, SHOAL)])
+@pytest.mark.guarantee
+@pytest.mark.parametrize(
+    ("leader", "follower"),
+    [
+        (SHOAL, SHOAL),
+        pytest.param(SHOAL, VALKEY, marks=pytest.mark.cache_mode),
+        pytest.param(VALKEY, SHOAL, marks=pytest.mark.cache_mode),
+    ],
+)
 def test_a_primary_that_ends_names_its_successor(
     new_cluster: Callable[..., Cluster], leader: str, follower: str
 ) -> None:

@@ -16,6 +16,8 @@ from programs import program
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
+pytestmark = [pytest.mark.costly, pytest.mark.cache_mode]
+
 DEADLINE_S = 20.0
 
 

@@ -11,6 +11,8 @@ from gossip.slots import key_slot
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 A, B = key_slot(b"{a}"), key_slot(b"{b}")
 COUNTED = [b"cpu-usec", b"network-bytes-in", b"network-bytes-out", b"operations"]
 

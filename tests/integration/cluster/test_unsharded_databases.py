@@ -14,6 +14,8 @@ from shoal.testing import Cluster, Server
 from shoal.testing.options import Config
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 CLUSTERED = ("--cluster-enabled", "yes", "--cluster-databases", "4", "--cluster-node-timeout", "60000")
 ON = ("--cluster-unsharded-databases", "yes")
 SLOT = database_slot(1)
@@ -147,6 +149,7 @@ def test_a_transaction_is_routed_by_its_queued_select(db: Any, pair: tuple[Serve
     assert db.call("GET", "a") == b"1"
 
 
+@pytest.mark.guarantee
 def test_a_transaction_stops_at_a_select_that_is_no_longer_permitted(
     db: Any, pair: tuple[Server, ...]
 ) -> None:
@@ -220,12 +223,13 @@ def test_it_does_not_move_to_a_node_without_the_setting() -> None:
         assert b"holds the unsharded database 1" in migrate(source, target)[b"message"]
 
 
-@pytest.mark.parametrize("files", [(), ("--appendonly", "yes")], ids=["snapshot", "append-only file"])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("file", ["AOF", pytest.param("snapshot", marks=pytest.mark.cache_mode)])
 @pytest.mark.parametrize(("before", "after"), [((), ON), (ON, ())], ids=["switched on", "switched off"])
 def test_the_setting_changes_only_while_the_databases_are_empty(
-    starter: Any, files: tuple[str, ...], before: tuple[str, ...], after: tuple[str, ...], tmp_path: Path
+    starter: Any, file: str, before: tuple[str, ...], after: tuple[str, ...], tmp_path: Path
 ) -> None:
-    common = (*CLUSTERED, *files, "--dir", str(tmp_path))
+    common = (*CLUSTERED, "--dir", str(tmp_path))
 
     def run(setting: tuple[str, ...], *requests: str) -> list[Any]:
         node = starter.start_ready(*common, *setting)

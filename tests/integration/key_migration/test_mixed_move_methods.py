@@ -10,13 +10,14 @@ from ctl.errors import CtlError
 from ctl.slots.execute import move_step
 from ctl.slots.execute.slot_move import KeyMover
 from gossip.slots import database_slot, key_slot
+from seeded import slow_after
 from shoal.testing import Cluster
 
 KEYS = 10_000
 SLOTS = f"{key_slot(b'b')},{database_slot(1)}"
 
 
-@pytest.mark.parametrize("then", [None, "resume", "rollback"])
+@pytest.mark.parametrize("then", slow_after(2, [None, "resume", "rollback"]))
 def test_a_database_moves_while_another_source_has_a_slot_open(
     ctl: Callable[..., str], monkeypatch: pytest.MonkeyPatch, then: str | None
 ) -> None:

@@ -16,6 +16,7 @@ import redis
 from connections import cluster_client, owned_slots, raw_client, redis_client
 from gossip.slots import key_slot
 from programs import program
+from seeded import slow_after
 from shoal.testing import Cluster, Server
 from waiting import PACE_S, wait_until
 
@@ -34,8 +35,7 @@ class CliCluster(Cluster):
     """Three unjoined nodes, and the command-line client that manages them."""
 
     def __init__(self, client: str) -> None:
-        # With everysec a killed node may lose what it wrote while a slow disk was syncing.
-        config = {"appendonly": "yes", "appendfsync": "always", "cluster-node-timeout": NODE_TIMEOUT_MS}
+        config = {"cluster-node-timeout": NODE_TIMEOUT_MS}
         super().__init__(shards=3, replicas=0, config=config, joined=False)
         self.made_with = client
         self.command = [program(client), "--cluster"]
@@ -212,6 +212,7 @@ def test_fix_closes_a_slot_that_was_left_open(cluster: CliCluster) -> None:
     assert cluster.key_count() == len(expected)
 
 
+@pytest.mark.parametrize("shared", slow_after(1, CLIENTS), indirect=True)
 @pytest.mark.parametrize("victim", ["source", "target"])
 def test_killed_in_the_midst_of_a_move(cluster: CliCluster, victim: str, tmp_path: Path) -> None:
     """It comes back with open slots and what it had; `fix` puts together what belongs together."""

@@ -68,6 +68,7 @@ def test_the_replica_has_it_first(shard: Shard) -> None:
     assert "sending an error to its primary" not in node.log
 
 
+@pytest.mark.cache_mode  # the default mode syncs each change
 def test_without_a_timeout_nobody_waits(shard: Shard) -> None:
     """Who moves slot by slot pays neither for a slow replica nor for a slow disk; the replica hears it first
     of all that comes after.
@@ -89,9 +90,11 @@ def test_without_a_timeout_nobody_waits(shard: Shard) -> None:
     wait_until(lambda: is_open in str(replica.call("CLUSTER", "NODES")), "the replica has it")
 
 
+@pytest.mark.cache_mode  # a shard without a record replicates asynchronously
 def test_the_successor_of_a_killed_primary_has_all_acknowledged_writes(shard: Shard) -> None:
     node = shard.add_replica()
     replica = raw_client(node)
+    assert shard.primary.call("WAIT", 1, 0) == 1, "the replica gets the stream"
     for slot in range(100, 120):
         assert shard.primary.call("CLUSTER", "SETSLOT", slot, "MIGRATING", shard.other_id) == b"OK"
     shard.node.kill()
@@ -134,6 +137,7 @@ def test_what_is_no_order(shard: Shard) -> None:
         assert shard.setslot(*args).startswith(error), args
 
 
+@pytest.mark.cache_mode
 def test_setslot_is_not_propagated_to_redis_server(shard: Shard) -> None:
     """It would refuse the order in its primary's stream; it hears of it by gossip, as from redis-server."""
     replica = raw_client(shard.add_replica(program("redis-server")))

@@ -7,8 +7,11 @@ import pytest
 
 from connections import wait_for_log
 from gossip.slots import key_slot
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode  # in the default mode, the records of both shards decide
 
 KEY = "{b}"
 SLOT = key_slot(KEY.encode())
@@ -66,7 +69,7 @@ def check_stays_with(owner: Server, promoted: Server) -> None:
     assert read_when_up(owner) == b"old"
 
 
-@pytest.mark.parametrize("way", ["directly", "through a third shard", "key by key"])
+@pytest.mark.parametrize("way", slow_after(1, ["directly", "through a third shard", "key by key"]))
 def test_slots_that_moved_back_stay_there(cluster: Cluster, way: str) -> None:
     source, target, third, replica = cluster.nodes
     move(source, target)
@@ -110,7 +113,7 @@ def test_a_replica_that_reads_the_import_after_both_claims(cluster: Cluster) -> 
     check_stays_with(source, replica)
 
 
-@pytest.mark.parametrize("moves_back", [True, False])
+@pytest.mark.parametrize("moves_back", slow_after(1, [True, False]))
 def test_a_replica_that_missed_both_claims(cluster: Cluster, moves_back: bool) -> None:
     source, target, third, replica = cluster.nodes
     owner = source if moves_back else third

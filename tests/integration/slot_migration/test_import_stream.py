@@ -31,6 +31,7 @@ def test_a_slot_with_a_live_producer_moves(cluster_node: Start, pulled: bool) ->
     assert target.client.xlen("{b}s") == 2
 
 
+@pytest.mark.cache_mode
 def test_a_slot_with_a_live_producer_moves_from_redis(cluster_node: Start) -> None:
     source, target = cluster_node(server=REDIS), cluster_node()
     form(source, target)
@@ -117,7 +118,7 @@ def test_a_target_that_holds_back_writes_of_clients_imports(cluster_node: Start,
     assert target.client.get("{b}k") == "v"
 
 
-@pytest.mark.parametrize("server", [SHOAL, VALKEY])
+@pytest.mark.parametrize("server", [SHOAL, pytest.param(VALKEY, marks=pytest.mark.cache_mode)])
 def test_a_target_that_is_late_for_the_handover_gets_the_slot(cluster_node: Start, server: str) -> None:
     source, target = cluster_node(), cluster_node(server=server)
     form(source, target)

@@ -2,6 +2,7 @@
 
 Its shard is cut off on the bus and replaces its primary by force, twice, so that it has an epoch that nobody
 else has heard of. Then the new owner gets the slot, and nodes are killed and started again.
+Only a cache allows that. tests/integration/replication/recorded_moves has the moves of the default mode.
 """
 
 import json
@@ -13,13 +14,14 @@ import redis
 
 from connections import cluster_client, kill_together, owned_slots, redis_client
 from gossip.slots import key_slot
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Server
 from waiting import wait_until
 
 SLOT = 77
 KEYS = [key for number in range(200_000) if key_slot((key := f"k{number}").encode()) == SLOT]
 CONFIG = {
-    "appendonly": "yes",
+    "appendonly": "yes",  # also in caches
     "appendfsync": "always",
     "cluster-node-timeout": 3000,
     "cluster-replica-no-failover": "yes",  # a restart may take longer than the node timeout
@@ -124,7 +126,8 @@ def shards(new_cluster: Callable[..., Cluster]) -> Shards:
     return Shards(new_cluster(3, CONFIG, replicas=1))
 
 
-@pytest.mark.parametrize("who", ["all nodes", "the old owner's shard and the new owner"])
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("who", slow_after(1, ["all nodes", "the old owner's shard and the new owner"]))
 def test_the_new_owner_insists_after_a_restart(shards: Shards, who: str, ctl: Callable[..., str]) -> None:
     shards.move_by_keys()
     killed = shards.cluster.nodes if who == "all nodes" else [shards.a, shards.of_a, shards.b]
@@ -134,6 +137,7 @@ def test_the_new_owner_insists_after_a_restart(shards: Shards, who: str, ctl: Ca
     assert_no_problems(ctl, shards.a.address)
 
 
+@pytest.mark.cache_mode
 def test_the_successor_of_the_new_owner_keeps_its_claim(shards: Shards) -> None:
     """It has restarted, too, and its primary is gone for good."""
     shards.move_by_keys()
@@ -147,6 +151,7 @@ def test_the_successor_of_the_new_owner_keeps_its_claim(shards: Shards) -> None:
     eventually(lambda: shards.found() == dict.fromkeys(KEYS, "old"), "all keys are there")
 
 
+@pytest.mark.cache_mode
 def test_a_slot_that_moved_at_one_go_stays_with_what_was_written_since(
     shards: Shards, ctl: Callable[..., str]
 ) -> None:
@@ -181,6 +186,7 @@ def test_keys_that_a_claim_left_behind_are_found_and_brought_back(
     assert shards.found() == dict.fromkeys(KEYS, "old")
 
 
+@pytest.mark.cache_mode
 def test_a_successor_takes_an_imported_slot_whose_keys_it_has(
     shards: Shards, ctl: Callable[..., str]
 ) -> None:
@@ -191,6 +197,7 @@ def test_a_successor_takes_an_imported_slot_whose_keys_it_has(
     assert_no_problems(ctl, shards.a.address)
 
 
+@pytest.mark.cache_mode
 def test_a_replaced_primary_that_keeps_a_slot_becomes_a_shard_of_its_own(
     shards: Shards, ctl: Callable[..., str]
 ) -> None:

@@ -7,7 +7,10 @@ import redis
 
 from address_space import room_of
 from connections import redis_client
+from seeded import slow_after
 from waiting import wait_until
+
+pytestmark = [pytest.mark.costly, pytest.mark.cache_mode]
 
 MB = 1 << 20
 SLOT = 15495  # of {a}
@@ -97,8 +100,11 @@ def test_comparing_old_keys_evicts_none(shards):
         assert client.dbsize() == COUNT
 
 
-@pytest.mark.parametrize("request_", ["DBSIZE", "KEYS *", "SCAN 0 COUNT 1000000", "RANDOMKEY"])
-@pytest.mark.parametrize(("count", "clients", "room_mb"), [(300_000, 30, 110), (30_000, 200, 40)])
+@pytest.mark.parametrize("request_", slow_after(1, ["KEYS *", "DBSIZE", "SCAN 0 COUNT 1000000", "RANDOMKEY"]))
+@pytest.mark.parametrize(
+    ("count", "clients", "room_mb"),
+    [pytest.param(300_000, 30, 110, marks=pytest.mark.slow), (30_000, 200, 40)],
+)
 def test_many_requests_for_all_keys_at_once(shards, request_, count, clients, room_mb):
     """All may be refused. The node must survive, and serve the request once it has memory again."""
     line = request_.replace("SCAN 0", f"SCAN {SLOT}")

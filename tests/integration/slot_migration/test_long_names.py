@@ -9,10 +9,12 @@ import pytest
 from address_space import room_of
 from waiting import wait_until
 
+pytestmark = [pytest.mark.costly, pytest.mark.cache_mode]  # rewrites of an AOF would take memory
+
 MB = 1 << 20
 NAME = b"{a}" + os.urandom(20 * MB).hex().encode()
 SLOT = 15495
-OPTIONS = ("--save", "", "--enable-debug-command", "yes", "--auto-aof-rewrite-percentage", "0")
+OPTIONS = ("--enable-debug-command", "yes", "--auto-aof-rewrite-percentage", "0")
 
 
 @pytest.fixture
@@ -50,7 +52,7 @@ def test_a_name_is_refused_without_memory_for_its_copies(node, call):
 
 
 def test_a_replica_takes_any_name(ready_node, node, call):
-    replica = ready_node("--save", "")
+    replica = ready_node()
     copy = replica.connect().call
     call("CONFIG", "SET", "repl-diskless-sync-delay", 0)
     copy("REPLICAOF", "127.0.0.1", node.port)

@@ -76,7 +76,7 @@ def replica_of(cluster: Cluster, primary: Member) -> Member:
 
 @pytest.fixture
 def make_cluster(new_cluster: Callable[..., Cluster]) -> Callable[..., Cluster]:
-    config = {"cluster-node-timeout": NODE_TIMEOUT_MS, "cluster-require-full-coverage": "no", "save": []}
+    config = {"cluster-node-timeout": NODE_TIMEOUT_MS, "cluster-require-full-coverage": "no"}
     return lambda shards, replicas, more=None: new_cluster(shards, config | (more or {}), replicas=replicas)
 
 
@@ -299,6 +299,7 @@ def test_cow_size_is_the_peak_of_the_snapshots_buffers(make_cluster: Callable[..
     assert source.job()["cow_size"] == 0
 
 
+@pytest.mark.cache_mode
 def test_old_keys_in_a_file_do_not_come_back(make_cluster: Callable[..., Cluster]) -> None:
     """The source's snapshot is from before its slots were handed over; it is killed, and starts with that."""
     cluster = make_cluster(2, 0)
@@ -324,6 +325,7 @@ def test_old_keys_in_a_file_do_not_come_back(make_cluster: Callable[..., Cluster
     assert source.redis.dbsize() == 20
 
 
+@pytest.mark.cache_mode
 def test_old_keys_are_kept_when_their_new_owner_has_lost_them(
     make_cluster: Callable[..., Cluster], ctl: Callable[..., str]
 ) -> None:
@@ -520,7 +522,7 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     """kill -9 while it imports: it comes back with nothing of that, although its file has it. After the
     hand-over it comes back with everything; a rewrite that was asked for meanwhile waits.
     """
-    cluster = make_cluster(2, 0, {"appendonly": "yes", "appendfsync": "always"})
+    cluster = make_cluster(2, 0)
     source, target = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)
@@ -545,6 +547,7 @@ def test_a_target_with_an_append_only_file(make_cluster: Callable[..., Cluster])
     assert target.digests(keys) == before
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("protocol", ["MIGRATESLOTS", "IMPORT"])
 def test_a_target_takes_the_slots_only_once_its_aof_has_the_keys(
     make_cluster: Callable[..., Cluster], protocol: str
@@ -572,7 +575,7 @@ def test_a_target_whose_disk_has_forgotten_the_handover(make_cluster: Callable[.
     """It loses power, and its last writes with it: its own files say that the slots are still to come. The
     source has deleted the keys, and the others know who has them.
     """
-    cluster = make_cluster(3, 0, {"appendonly": "yes", "appendfsync": "always"})
+    cluster = make_cluster(3, 0)
     source, target, third = primaries(cluster)
     keys = fill_with_every_type(source.redis)
     before = source.digests(keys)

@@ -27,6 +27,15 @@ from waiting import standing_still, wait_until
 WRITERS = 4
 VALUE = "v" * 100_000
 PATIENT = {"cluster-node-timeout": 60_000}  # the stopped target must not count as failed
+EACH_TARGET = pytest.mark.parametrize(
+    ("server", "pulled"),
+    [
+        (SHOAL, False),
+        (SHOAL, True),
+        pytest.param(VALKEY, False, marks=pytest.mark.cache_mode),
+        pytest.param(REDIS, True, marks=pytest.mark.cache_mode),
+    ],
+)
 
 
 def write(source: Node, name: str, stop: threading.Event) -> int:
@@ -45,9 +54,7 @@ def write(source: Node, name: str, stop: threading.Event) -> int:
     return count
 
 
-@pytest.mark.parametrize(
-    ("server", "pulled"), [(SHOAL, False), (VALKEY, False), (SHOAL, True), (REDIS, True)]
-)
+@EACH_TARGET
 def test_a_slot_moves_under_unthrottled_writes_from_four_clients(
     cluster_node: Callable[..., Node], server: str, pulled: bool
 ) -> None:
@@ -80,9 +87,7 @@ def reach(node: Node, state: str) -> None:
     wait_until(lambda: node.job().get("state") == state, f"the migration is {state}")
 
 
-@pytest.mark.parametrize(
-    ("server", "pulled"), [(SHOAL, False), (VALKEY, False), (SHOAL, True), (REDIS, True)]
-)
+@EACH_TARGET
 def test_writes_during_the_snapshot_interleave_its_slots_and_databases(
     cluster_node: Callable[..., Node], server: str, pulled: bool
 ) -> None:

@@ -12,6 +12,8 @@ from held_snapshots import HELD_US
 from slot_moves import REDIS, SLOT, Node, attach, fill, form
 from waiting import standing_still, wait_until
 
+pytestmark = [pytest.mark.costly, pytest.mark.cache_mode]
+
 GONE = (redis.ConnectionError, redis.TimeoutError)
 
 
@@ -89,12 +91,12 @@ def test_a_slot_moves_with_all_that_is_written_meanwhile(pair: Pair) -> None:
 
 
 def fill_and_hold(source: Node) -> None:
-    """Writes 60,000 keys to SLOT, whose migration then lasts a minute or more."""
-    fill(source, 60_000)
+    """Writes 6,000 keys to SLOT, whose migration then lasts a minute or more."""
+    fill(source, 6000)
     if "shoal_version" in source.client.info("server"):
         source.order("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
     else:
-        source.client.config_set("rdb-key-save-delay", 1000)
+        source.client.config_set("rdb-key-save-delay", 10_000)
 
 
 def test_a_migration_is_cancelled(pair: Pair) -> None:
@@ -105,7 +107,7 @@ def test_a_migration_is_cancelled(pair: Pair) -> None:
     assert target.task()["state"] == "canceled"
     assert "Cancelled due to user request" in target.task()["last_error"]
     assert target.order("CLUSTER MIGRATION", "CANCEL", "ALL") == 0
-    assert source.keys() == 60_000
+    assert source.keys() == 6000
     wait_until(lambda: target.keys() == 0, "what had come is gone")
     source.client.set("{b}1", "w")
 
@@ -148,7 +150,7 @@ def test_the_target_is_killed(pair: Pair) -> None:
     wait_until(lambda: source.task().get("state"), "the source has been asked")
     target.server.kill()
     wait_until(lambda: source.task()["state"] == "failed", "the source tells of it")
-    assert source.keys() == 60_000
+    assert source.keys() == 6000
 
 
 def slow_snapshot(source: Node) -> None:
@@ -242,6 +244,7 @@ def test_orders_are_answered_as_redis_does(nodes: list[Node]) -> None:
         assert replies[0] == replies[1], args
 
 
+@pytest.mark.slow
 def test_clients_that_listen_for_moves_follow_by_redirections(pair: Pair) -> None:
     """Redis 8.8 knows no CLIENT MAINT_NOTIFICATIONS, which redis-py asks for by default; nor do we."""
     replies = [call(node.client, "CLIENT MAINT_NOTIFICATIONS", "ON") for node in pair]

@@ -13,6 +13,8 @@ from programs import program
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = [pytest.mark.costly, pytest.mark.cache_mode]
+
 Pair = tuple[redis.Redis, redis.Redis]
 
 SLOT = key_slot(b"{b}")

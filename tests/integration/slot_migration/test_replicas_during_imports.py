@@ -12,10 +12,11 @@ import redis
 
 from gossip.slots import database_slot
 from node.slot_migration.job import MigrationState
+from seeded import slow_after
 from shoal.testing import Cluster, Server
 from waiting import standing_still, wait_until
 
-CONFIG = {"appendonly": "yes", "cluster-node-timeout": 60_000}
+CONFIG = {"cluster-node-timeout": 60_000}
 SLOT = database_slot(1)
 
 
@@ -93,7 +94,14 @@ def move(cluster: Cluster) -> Move:
     return Move(cluster)
 
 
-@pytest.mark.parametrize(("pulled", "end"), [(False, "success"), (True, "success"), (False, "cancelled")])
+@pytest.mark.parametrize(
+    ("pulled", "end"),
+    [
+        (False, "success"),
+        pytest.param(True, "success", marks=pytest.mark.slow),
+        pytest.param(False, "cancelled", marks=pytest.mark.slow),
+    ],
+)
 def test_transactions_and_scripts_stay_in_their_database(move: Move, pulled: bool, end: str) -> None:
     full_syncs = call(move.target, "INFO")["sync_full"]
     with move.under_way(pulled=pulled), connect(move.target) as client, connect(move.source, 1) as other:
@@ -125,7 +133,11 @@ def start_postponed(move: Move, *, pulled: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("pulled", "state"), [(False, MigrationState.ESTABLISHING.value), (True, MigrationState.CONNECTING.value)]
+    ("pulled", "state"),
+    [
+        (False, MigrationState.ESTABLISHING.value),
+        pytest.param(True, MigrationState.CONNECTING.value, marks=pytest.mark.slow),
+    ],
 )
 def test_an_import_waits_for_a_replica_that_is_far_behind(move: Move, pulled: bool, state: str) -> None:
     with standing_still(move.replica.pid):
@@ -137,7 +149,7 @@ def test_an_import_waits_for_a_replica_that_is_far_behind(move: Move, pulled: bo
     assert call(move.target, "GET", "moved", db=1) == "1"
 
 
-@pytest.mark.parametrize("pulled", [False, True])
+@pytest.mark.parametrize("pulled", slow_after(1, [False, True]))
 def test_a_replica_that_falls_behind_later_does_not_hold_the_handover(move: Move, pulled: bool) -> None:
     call(move.target, "CONFIG SET", "repl-timeout", 600)
     with standing_still(move.replica.pid):
@@ -146,7 +158,9 @@ def test_a_replica_that_falls_behind_later_does_not_hold_the_handover(move: Move
         move.wait_for("success")
 
 
-@pytest.mark.parametrize(("pulled", "capability"), [(False, b"psync2"), (True, b"observer")])
+@pytest.mark.parametrize(
+    ("pulled", "capability"), [(False, b"psync2"), pytest.param(True, b"observer", marks=pytest.mark.slow)]
+)
 def test_the_wait_for_a_link_that_never_reads_is_bounded(move: Move, pulled: bool, capability: bytes) -> None:
     """A backup's link is an observer. After SYNC, repl-timeout does not close the link."""
     with socket.create_connection((move.target.host, move.target.port)) as link:
@@ -187,8 +201,8 @@ def restart_for_full_sync(move: Move) -> None:
     ("pulled", "directive"),
     [
         (False, "min-replicas-to-acknowledge"),
-        (True, "min-replicas-to-acknowledge"),
-        (False, "min-replicas-to-write"),
+        pytest.param(True, "min-replicas-to-acknowledge", marks=pytest.mark.slow),
+        pytest.param(False, "min-replicas-to-write", marks=pytest.mark.slow),
     ],
 )
 def test_an_import_yields_to_a_replica_that_writes_need(move: Move, pulled: bool, directive: str) -> None:
@@ -204,6 +218,7 @@ def test_an_import_yields_to_a_replica_that_writes_need(move: Move, pulled: bool
     move.assert_copies_are_equal()
 
 
+@pytest.mark.slow
 def test_a_reshard_survives_the_full_sync(move: Move, ctl: Callable[..., str]) -> None:
     call(move.target, "CONFIG SET", "min-replicas-to-acknowledge", 1)
     call(move.source, "DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
@@ -223,8 +238,8 @@ def test_a_reshard_survives_the_full_sync(move: Move, ctl: Callable[..., str]) -
     move.assert_copies_are_equal()
 
 
-@pytest.mark.parametrize("pulled", [False, True])
-@pytest.mark.parametrize("waiter", ["replica", "rewrite"])
+@pytest.mark.parametrize("pulled", slow_after(1, [False, True]))
+@pytest.mark.parametrize("waiter", slow_after(1, ["replica", "rewrite"]))
 def test_overlapping_imports_do_not_starve_a_snapshot(move: Move, pulled: bool, waiter: str) -> None:
     with move.under_way(pulled=True):
         first = latest_job(move.target)["name"]
@@ -264,8 +279,25 @@ def test_a_durable_handover_needs_only_the_required_replicas(move: Move) -> None
         move.wait_for("success")
 
 
+def test_a_target_that_cannot_write_its_aof_is_replaced_and_the_slot_stays(
+    new_cluster: Callable[..., Cluster],
+) -> None:
+    move = Move(new_cluster(2, CONFIG, replicas=1, proxy=True))
+    call(move.source, "SET", "moved", "x" * 300_000, db=1)
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.prlimit(move.target.pid, resource.RLIMIT_FSIZE, (200_000, hard_limit))
+    move.start()
+    move.wait_for("failed")
+    wait_until(lambda: call(move.replica, "ROLE")[0] == "master", "the replica takes over")
+    assert call(move.source, "STRLEN", "moved", db=1) == 300_000
+
+
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("pulled", [False, True])
-def test_a_target_that_cannot_write_its_aof_takes_no_slots(move: Move, pulled: bool) -> None:
+def test_a_cache_that_cannot_write_its_aof_takes_no_slots(
+    new_cluster: Callable[..., Cluster], pulled: bool
+) -> None:
+    move = Move(new_cluster(2, CONFIG | {"appendonly": "yes"}, replicas=1, proxy=True))
     wait_until(lambda: not call(move.target, "INFO")["aof_rewrite_in_progress"])
     call(move.source, "SET", "moved", "x" * 300_000, db=1)
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)

@@ -51,6 +51,7 @@ def test_a_watch_ends_when_its_slot_leaves(new_cluster: NewCluster, way: str) ->
         assert [each.ask(transaction)[2] for each in (watcher, bystander)] == [None, [None]]
 
 
+@pytest.mark.cache_mode  # it restarts from a snapshot
 def test_a_source_restarts_before_its_replica_has_all_deletions(new_cluster: NewCluster) -> None:
     cluster = new_cluster(2, {"cluster-replica-no-failover": "yes"})
     source, target = cluster.nodes
@@ -73,7 +74,7 @@ def test_a_source_restarts_before_its_replica_has_all_deletions(new_cluster: New
 
 def test_keys_of_an_interrupted_import_replace_no_later_ones(new_cluster: NewCluster) -> None:
     """The restarted target keeps them until every primary has answered."""
-    source, target, third = new_cluster(3, {"appendonly": "yes", "cluster-node-timeout": 60_000}).nodes
+    source, target, third = new_cluster(3, {"cluster-node-timeout": 60_000}).nodes
     source.call("SET", "b", "old")
     source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
     begin_move(source, target)

@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from gossip.slots import key_slot
+from seeded import slow_after
 from shoal.testing import Cluster, Server
 from waiting import wait_until
 
@@ -12,7 +13,6 @@ KEY = "{b}"
 SLOT = key_slot(KEY.encode())
 CATCH_UP = "cluster-slot-migration-sync-buffer-drain-timeout"
 CONFIG = {
-    "appendonly": "yes",
     "cluster-databases": 2,
     "cluster-allow-replica-migration": "no",
     "cluster-node-timeout": 15_000,
@@ -29,7 +29,7 @@ def is_empty(node: Server) -> bool:
     return b"keys=" not in node.call("INFO", "keyspace")
 
 
-@pytest.mark.parametrize("moves_all", [False, True])
+@pytest.mark.parametrize("moves_all", slow_after(1, [False, True]))
 def test_a_replaced_primary_returns_after_its_slots_have_moved(
     ctl: Callable[..., str], moves_all: bool
 ) -> None:
@@ -51,8 +51,9 @@ def test_a_replaced_primary_returns_after_its_slots_have_moved(
         assert is_empty(other)
 
 
+@pytest.mark.cache_mode  # a replica that has missed writes takes over
 def test_the_source_dies_before_its_replica_has_deleted_the_keys(ctl: Callable[..., str]) -> None:
-    with Cluster(shards=3, replicas=0, config=CONFIG) as cluster:
+    with Cluster(shards=3, replicas=0, config=CONFIG | {"appendonly": "yes"}) as cluster:
         source, target, _ = cluster.primaries
         replica = cluster.join(cluster.start_node(), replica_of=source)
         source.call("DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", 1)
