@@ -56,6 +56,7 @@ def ask(connection: Connection, *request: bytes | str) -> Any:
         return None
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("name", sorted(name for name, each in WITH_KEYS.items() if each.is_write))
 def test_each_key_of_a_write_needs_a_permission(name: bytes) -> None:
     """A key that the command does not change is a source of what it stores."""

@@ -153,6 +153,7 @@ def category(admin, name):
     return {each.upper() for each in run(admin, f"ACL CAT {name}")}
 
 
+@pytest.mark.quick
 def test_every_command_without_keys_is_classified(admin):
     commands = [each for *entry, subcommands in run(admin, "COMMAND") for each in subcommands or [entry]]
     keyless = [each[0].upper() for each in commands if not each[8] and not each[0].endswith("|help")]
@@ -163,6 +164,7 @@ def test_every_command_without_keys_is_classified(admin):
     assert sorted([*named.split(), *sampled]) == sorted(keyless)
 
 
+@pytest.mark.quick
 def test_categories_agree_with_the_classes(admin):
     read, write, dangerous = (category(admin, name) for name in ("read", "write", "dangerous"))
     assert set(ADMINISTRATIVE.split()) <= (category(admin, "admin") & dangerous) - read - write

@@ -14,6 +14,7 @@ from connections import fill_reserve
 from node.base.platform import IS_LINUX
 from node.base.version import REDIS_VERSION
 from programs import program
+from seeded import slow_after
 from waiting import wait_until
 
 _DEADLINE_S = 60.0
@@ -97,7 +98,7 @@ class TestCommand:
             assert str(silent.reply()) == "ERR max number of clients reached"
         assert "Too many open files" not in node.logged()
 
-    @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+    @pytest.mark.parametrize("number", slow_after(1, [signal.SIGTERM, signal.SIGINT]))
     def test_a_signal_ends_it_in_good_order(self, ready_node, number):
         node = ready_node()
         client = node.connect()
@@ -140,7 +141,7 @@ class TestStart:
         with open(screen, "rb", buffering=0) as shown, open(terminal, "wb"):
             link = tmp_path / "terminal"
             link.symlink_to(os.ttyname(terminal))
-            node = ready_node("--pidfile", str(link), "--save", "")
+            node = ready_node("--pidfile", str(link))
             assert shown.readline().strip() == b"%d" % node.process.pid
             node.process.terminate()
             assert node.exit_status() == 0
@@ -162,7 +163,7 @@ class TestStart:
         assert node.exit_status() == 0
 
     def test_directives_that_are_not_served_yet_are_named(self, ready_node):
-        node = ready_node("--tls-ciphersuites", "TLS_AES_256_GCM_SHA384", "--appendonly", "yes")
+        node = ready_node("--tls-ciphersuites", "TLS_AES_256_GCM_SHA384")
         reported = re.findall(r"Directive (\S+) is accepted but not supported yet: (.*)", node.logged())
         assert reported == [("tls-ciphersuites", "Python's ssl module leaves it to OpenSSL")]
 
@@ -259,6 +260,7 @@ class TestEnd:
         assert node.exit_status() == 1
         assert "You insist... exiting now." in node.logged()
 
+    @pytest.mark.cache_mode
     def test_without_memory_it_says_so_saves_and_exits(self, start_node, ready_node):
         node = ready_node("--save", "3600 1")
         client = node.connect()
@@ -293,6 +295,7 @@ redis-cli -h 192.0.2.1 PING
 """
 
 
+@pytest.mark.guarantee
 def test_protected_mode_refuses_other_machines(private_network, tmp_path):
     reported = subprocess.run(
         [*private_network, program("bash"), "-euo", "pipefail", "-c", _OTHER_MACHINE, sys.executable],

@@ -96,7 +96,7 @@ def _modified(client: redis.Redis, request: str) -> dict[str, bool]:
 
 def test_the_same_commands_count_as_modifications_as_in_redis(ready_node, start_peer):
     policy = ("--maxmemory-policy", "allkeys-lrm")
-    ports = ready_node("--save", "", *policy).port, start_peer("redis-8/redis-server", *policy).port
+    ports = ready_node(*policy).port, start_peer("redis-8/redis-server", *policy).port
     with redis.Redis("127.0.0.1", ports[0]) as ours, redis.Redis("127.0.0.1", ports[1]) as theirs:
         for request in MODIFYING + NOT_MODIFYING:
             modified = _modified(ours, request)
@@ -104,9 +104,10 @@ def test_the_same_commands_count_as_modifications_as_in_redis(ready_node, start_
             assert any(modified.values()) == (request in MODIFYING), request
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("policy", ["allkeys-lrm", "volatile-lrm"])
 def test_reading_does_not_save_a_key_from_lrm(ready_node, policy):
-    node = ready_node("--save", "", "--maxmemory-policy", "allkeys-lru", "--maxmemory-samples", "64")
+    node = ready_node("--maxmemory-policy", "allkeys-lru", "--maxmemory-samples", "64")
     client = node.connect()
     assert client.call("CONFIG", "SET", "maxmemory-policy", policy) == b"OK"
     client.call("SET", "model", b"".join(b"%d" % number for number in range(2500)))
@@ -189,7 +190,7 @@ def test_the_doctor_finds_directives_without_effect(new_cluster, ctl):
 
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_compressed_lists_are_saved_and_loaded(ready_node, preamble):
-    options = ("--list-compress-depth", "1", "--appendonly", "yes", "--aof-use-rdb-preamble", preamble)
+    options = ("--list-compress-depth", "1", "--aof-use-rdb-preamble", preamble)
     client = ready_node(*options, "--enable-debug-command", "yes").connect()
     lists = {name: [b"%b %d " % (name, number) * 20 for number in range(3000)] for name in (b"a", b"b")}
     for name, items in lists.items():
@@ -218,7 +219,7 @@ def test_disable_thp(ready_node, value, enabled):
 
 
 def test_the_oom_score_follows_the_directives_and_the_role(ready_node):
-    primary = ready_node("--save", "")
+    primary = ready_node()
     client = ready_node("--oom-score-adj", "yes", "--oom-score-adj-values", "1", "2", "3").connect()
     pid, base = info(client)["process_id"], _score("self")
     assert _score(pid) == min(base + 1, 1000)
@@ -231,7 +232,7 @@ def test_the_oom_score_follows_the_directives_and_the_role(ready_node):
 
 
 def test_a_child_gets_its_own_oom_score(ready_node):
-    node = ready_node("--save", "", "--oom-score-adj", "absolute", "--oom-score-adj-values", "1000 1000 1000")
+    node = ready_node("--oom-score-adj", "absolute", "--oom-score-adj-values", "1000 1000 1000")
     client = node.connect()
     client.call("CONFIG", "SET", "oom-score-adj", "relative", "oom-score-adj-values", "0 0 7")
     pid = info(client)["process_id"]

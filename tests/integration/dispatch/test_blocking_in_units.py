@@ -29,7 +29,7 @@ BLOCKING = [
 
 @pytest.fixture(scope="module", params=["", "KEA"], ids=["unwatched", "with keyspace events"])
 def client(module_starter: Any, request: pytest.FixtureRequest) -> Any:
-    options = ("--appendonly", "yes", "--enable-debug-command", "yes")
+    options = ("--enable-debug-command", "yes")
     client = module_starter.start_ready(*options, "--notify-keyspace-events", request.param).connect()
     assert client.call("DEBUG", "SET-ACTIVE-EXPIRE", 0) == b"OK"
     return client

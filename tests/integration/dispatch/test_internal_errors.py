@@ -24,7 +24,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.internal_errors
 
 BUGS = Path(__file__).parents[1] / "bugs.py"
-OPTIONS = ("--loadmodule", str(BUGS), "--enable-debug-command", "yes", "--appendonly", "yes")
+OPTIONS = ("--loadmodule", str(BUGS), "--enable-debug-command", "yes")
 ERROR = "ERR Internal error; the server's log has the details"
 SCRIPT = "redis.call('INCR', 'n') redis.call('RPUSH', 'l', 'a')"
 SLOW_LOG = "node.observe.commandlog:CommandLog.hear_slow"
@@ -105,6 +105,7 @@ def test_a_handler_fails(subject: Subject) -> None:
     assert field(subject.other, "internal_errors") == "0"
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     "requests",
     [
@@ -382,7 +383,7 @@ def test_closing_a_subscriber_at_its_output_limit_fails(subject: Subject) -> Non
 def test_delivering_a_message_from_another_node_fails(
     new_cluster: Callable[..., Cluster], free_port: Callable[[], int]
 ) -> None:
-    config = {"loadmodule": BUGS, "appendonly": "yes"}
+    config = {"loadmodule": BUGS}
     here, there = new_cluster(2, config, node_config=[{"cluster-port": free_port()} for _ in range(2)]).nodes
     subscriber, other, publisher = map(raw_client, (here, here, there))
     subscriber.call("SUBSCRIBE", "news")
@@ -460,6 +461,7 @@ def test_a_request_for_metrics_fails_and_the_next_one_shows_it(
 # Where the data may be inconsistent
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize(
     ("function", "requests", "logged"),
     [

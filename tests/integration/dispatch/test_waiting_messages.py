@@ -56,7 +56,7 @@ def both(ready_node: Callable[..., Any], start_peer: Callable[..., Any]) -> Call
     """`_feed` with our server, and with a peer."""
 
     def run(peer: str, *steps: Any) -> list[Heard]:
-        return [_feed(server.port, *steps) for server in (ready_node("--save", ""), start_peer(peer))]
+        return [_feed(server.port, *steps) for server in (ready_node(), start_peer(peer))]
 
     return run
 

@@ -43,7 +43,7 @@ def let_timers_and_cron_run(client: Any) -> None:
 
 
 def test_waits_outlast_a_step_forwards(set_clock, command_starter):
-    node = command_starter.start_ready("--save", "")
+    node = command_starter.start_ready()
     client = node.connect()
     assert client.call("HOTKEYS", "START", "METRICS", 1, "CPU", "DURATION", HOUR_S) == b"OK"
     send(node, "BLPOP", "list", HOUR_S)
@@ -62,6 +62,7 @@ def test_waits_outlast_a_step_forwards(set_clock, command_starter):
     assert fields["hotkeys-tracking-active"] == "1"
 
 
+@pytest.mark.cache_mode  # it has save points
 def test_a_step_forwards_expires_keys_but_ages_nothing(set_clock, command_starter):
     node = command_starter.start_ready(
         *("--timeout", str(HOUR_S), "--save", f"{HOUR_S} 1", "--maxmemory-policy", "allkeys-lru")
@@ -87,8 +88,9 @@ def test_a_step_forwards_expires_keys_but_ages_nothing(set_clock, command_starte
     assert client.call("LASTSAVE") > time.time() + DAY_S - HOUR_S
 
 
+@pytest.mark.cache_mode  # it has save points
 def test_timeouts_end_after_a_step_backwards(set_clock, command_starter):
-    node = command_starter.start_ready("--save", "", "--client-output-buffer-limit", "pubsub 0 1kb 1")
+    node = command_starter.start_ready("--client-output-buffer-limit", "pubsub 0 1kb 1")
     client, subscriber = node.connect(), node.connect()
     subscriber.call("SUBSCRIBE", "channel")
     client.call("SET", "key", "v")
@@ -114,7 +116,7 @@ def _subscribers(client: Any) -> bytes:
 
 
 def test_an_idle_client_is_closed_after_a_step_backwards(set_clock, command_starter):
-    node = command_starter.start_ready("--save", "")
+    node = command_starter.start_ready()
     idle = node.connect()
     idle.call("PING")
     set_clock(-DAY_S)
@@ -123,7 +125,7 @@ def test_an_idle_client_is_closed_after_a_step_backwards(set_clock, command_star
 
 
 def test_replication_does_not_notice_steps(set_clock, command_starter):
-    patient = ("--save", "", "--repl-timeout", str(HOUR_S), "--repl-diskless-sync-delay", "0")
+    patient = ("--repl-timeout", str(HOUR_S), "--repl-diskless-sync-delay", "0")
     primary = command_starter.start_ready(*patient, "--repl-ping-replica-period", str(HOUR_S))
     replica = command_starter.start_ready(*patient, "--replicaof", f"127.0.0.1 {primary.port}")
     client, to_replica = primary.connect(), replica.connect()
@@ -145,6 +147,7 @@ def test_replication_does_not_notice_steps(set_clock, command_starter):
     wait_until(lambda: info(client)["master_repl_offset"] != offset, "the primary pings its replica")
 
 
+@pytest.mark.slow
 def test_a_cluster_shows_wall_time_after_a_step(set_clock, new_cluster):
     client = raw_client(new_cluster(2).nodes[0])
 

@@ -14,6 +14,7 @@ from redis.crc import key_slot
 from json_documents import document
 from node.formats.rdb.value import dump_payload
 from rare_words import FILL_WITH_RARE_WORDS
+from seeded import slow_after
 from shoal.testing import Error, Node
 from waiting import wait_until
 
@@ -99,7 +100,7 @@ def test_strings_shrink_unnoticed_and_outlast_the_directive() -> None:
         wait_until(lambda: "compressed_strings" not in client.info())
 
 
-@pytest.mark.parametrize("size", [63, 64, 1000, 16384, 16385, 32769, 131072, 131073])
+@pytest.mark.parametrize("size", slow_after(4, [63, 64, 16385, 131072, 1000, 16384, 32769, 131073]))
 def test_every_command_sees_the_plain_string(size: int) -> None:
     values = {name: (document(at) * 140)[:size] for at, name in enumerate("abcdefghijkl")}
     requests = [
@@ -174,6 +175,7 @@ def test_no_write_is_refused_while_strings_can_shrink() -> None:
         assert client.dbsize() * len(document(0)) > 3 * (8 << 20)
 
 
+@pytest.mark.cache_mode
 def test_maxmemory_holds_for_a_queue_that_has_pushed_the_cache_out() -> None:
     config = {"maxmemory": "4mb", "maxmemory-policy": "allkeys-lru", "maxmemory-protected-databases": 1}
     with Node(config={**ON, **config, "maxmemory-eviction-tenacity": 0}) as node:
@@ -185,7 +187,8 @@ def test_maxmemory_holds_for_a_queue_that_has_pushed_the_cache_out() -> None:
         assert 2000 < queue.dbsize() < 8000
 
 
-@pytest.mark.parametrize("file", ["RDB", "AOF"])
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("file", slow_after(1, ["RDB", "AOF"]))
 def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
     with Node(config={**ON, "appendonly": "yes" if file == "AOF" else "no"}) as node:
         client = connect(node)
@@ -198,6 +201,7 @@ def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:
         assert_fits(connect(node), 40_000)
 
 
+@pytest.mark.cache_mode
 def test_small_databases_get_a_dictionary_if_they_do_not_fit_again_without() -> None:
     with Node(config=ON) as node:
         clients = [connect(node, db) for db in range(6)]
@@ -229,7 +233,8 @@ def assert_fits_without_the_directive(client: redis.Redis) -> None:
     assert not client.info()["compression_running"]
 
 
-@pytest.mark.parametrize("file", ["RDB", "increment", "RDB base", "base of commands"])
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("file", slow_after(2, ["RDB", "increment", "RDB base", "base of commands"]))
 def test_a_restart_without_the_directive_evicts_nothing(file: str) -> None:
     aof = {"appendonly": "no" if file == "RDB" else "yes", "auto-aof-rewrite-percentage": 0}
     with Node(config={**ON, **aof, "aof-use-rdb-preamble": "yes" if file == "RDB base" else "no"}) as node:
@@ -250,6 +255,7 @@ def test_a_restart_without_the_directive_evicts_nothing(file: str) -> None:
         assert "compressed_strings" not in connect(node).info()
 
 
+@pytest.mark.cache_mode
 def test_without_the_directive_a_sync_fits_and_a_move_loses_nothing(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     (first,) = cluster.nodes
@@ -264,6 +270,7 @@ def test_without_the_directive_a_sync_fits_and_a_move_loses_nothing(new_cluster)
     assert second.call("DBSIZE") == 10_001
 
 
+@pytest.mark.cache_mode
 def test_strings_that_were_never_compressed_stay_plain_above_maxmemory() -> None:
     with Node() as node:
         fill(client := connect(node), range(3000))
@@ -294,11 +301,14 @@ def restart_with_pages(node: Node, tokens: int) -> redis.Redis:
     return connect(node)
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_pages_of_rare_layouts_fit_again_after_a_restart() -> None:
     with Node(config=ON) as node:
         assert_fits(restart_with_pages(node, tokens=0), 3001)
 
 
+@pytest.mark.cache_mode
 def test_pages_among_tokens_fit_again_after_a_restart() -> None:
     with Node(config=ON) as node:
         client = restart_with_pages(node, tokens=30_000)
@@ -306,6 +316,8 @@ def test_pages_among_tokens_fit_again_after_a_restart() -> None:
         assert client.dbsize() == 33_001
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     (first,) = cluster.nodes
@@ -319,6 +331,8 @@ def test_a_nearly_full_node_syncs_and_reshards_without_evicting(new_cluster) -> 
     assert_fits(connect(third), 40_000)
 
 
+@pytest.mark.slow
+@pytest.mark.cache_mode
 def test_restored_strings_of_two_kinds_evict_nothing() -> None:
     with Node(config=ON) as source, Node(config=ON) as target:
         fill_two_kinds(connect(source))
@@ -337,7 +351,8 @@ def test_restore_compresses_a_long_string_at_once_under_lru() -> None:
         assert size < len(page) / 2
 
 
-@pytest.mark.parametrize("way", ["alone", "among reads", "in scripts"])
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("way", slow_after(1, ["alone", "among reads", "in scripts"]))
 def test_restores_wait_for_a_better_dictionary(way: str) -> None:
     """They would outrun its trial, which must find the strings among many other keys."""
     with Node(config=ON) as node:
@@ -361,6 +376,7 @@ def test_restores_wait_for_a_better_dictionary(way: str) -> None:
         assert client.dbsize() == 512_000
 
 
+@pytest.mark.cache_mode
 def test_restores_that_stop_short_of_the_limit_get_a_better_dictionary() -> None:
     """As those of `ctl`, which lets no node evict."""
     rng = random.Random(0)
@@ -376,6 +392,7 @@ def test_restores_that_stop_short_of_the_limit_get_a_better_dictionary() -> None
         assert_fits(client, 2201)
 
 
+@pytest.mark.cache_mode
 def test_restores_do_not_wait_in_a_cache_that_evicts_anyway() -> None:
     with Node(config=ON) as node:
         fill(client := connect(node), range(10_000))
@@ -392,6 +409,7 @@ def test_restores_do_not_wait_in_a_cache_that_evicts_anyway() -> None:
         assert max(after - before for before, after in pairwise(work_ms)) < 100
 
 
+@pytest.mark.cache_mode
 def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
     cluster = new_cluster(1, ON)
     fill(connect(cluster.nodes[0]), range(20_000))
@@ -401,6 +419,7 @@ def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
     assert sum(node.call("DBSIZE") for node in cluster.nodes) == 20_000
 
 
+@pytest.mark.cache_mode
 def test_unread_replies_of_long_strings_evict_nothing() -> None:
     with Node(config={**ON, "maxmemory": "10mb", "maxmemory-policy": "allkeys-lru"}) as node:
         (client := connect(node)).set("page", page := document(0) * 60)
@@ -442,12 +461,13 @@ def assert_promotion_evicts_nothing(replica: redis.Redis, primary: redis.Redis) 
     assert replica.execute_command("DEBUG", "DIGEST") == primary.execute_command("DEBUG", "DIGEST")
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize(
     "write",
     [
-        ("SETBIT", 80_000, 1),
+        pytest.param(("SETBIT", 80_000, 1), marks=pytest.mark.slow),
         ("SETBIT", 6000, 1),
-        ("RPUSH", *[bytes(1000)] * 10),
+        pytest.param(("RPUSH", *[bytes(1000)] * 10), marks=pytest.mark.slow),
         ("RPUSH", *[bytes(200)] * 9),
     ],
     ids=["long strings", "short strings", "big lists", "small lists"],
@@ -467,7 +487,8 @@ def test_a_promoted_replica_compresses_what_a_load_would(write: tuple) -> None:
         assert_promotion_evicts_nothing(replica, primary)
 
 
-@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("restarts", slow_after(1, [False, True]))
 def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must(restarts) -> None:
     config = ON | {"maxmemory": "12mb", "maxmemory-policy": "allkeys-random", "repl-diskless-sync-delay": 0}
     with Node(config=config) as first, Node(config=config | {"string-compression": "no"}) as second:
@@ -488,6 +509,7 @@ def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must(re
         assert_promotion_evicts_nothing(replica, primary)
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize("event", ["turned off", "swapped", "written by workers"])
 def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> None:
     config = ON | {"worker-threads": 2, "repl-diskless-sync-delay": 0}
@@ -518,6 +540,7 @@ def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> N
             assert_fits(replica, 2000)
 
 
+@pytest.mark.cache_mode
 def test_a_restart_compresses_strings_that_fit_plain_only_until_the_index_is_built() -> None:
     with Node(config=ON | {"appendonly": "yes"}) as node:
         client = connect(node)
@@ -555,7 +578,8 @@ SHRINKING = {
 }
 
 
-@pytest.mark.parametrize("kind", SHRINKING)
+@pytest.mark.cache_mode
+@pytest.mark.parametrize("kind", slow_after(2, SHRINKING))
 def test_a_promoted_replica_takes_the_encodings_that_a_load_would(kind: str) -> None:
     config = ON | {"string-compression": "no", "repl-diskless-sync-delay": 0}
     with Node(config=config) as first, Node(config=config) as second:

@@ -49,7 +49,7 @@ def test_after_a_slot_migration():
 
 
 def test_after_a_restart_from_an_aof_of_commands():
-    with Node(config={"appendonly": "yes", "aof-use-rdb-preamble": "no"}) as node:
+    with Node(config={"aof-use-rdb-preamble": "no"}) as node:
         for key in range(10):
             node.call("HSET", key, *(f"{number:060}" for number in range(100)))
         node.call("BGREWRITEAOF")
@@ -80,7 +80,7 @@ def size_of_keys(call):
 
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_hashes_with_gaps_and_many_orders_keep_their_size_in_a_restart(preamble):
-    with Node(config={"appendonly": "yes", "aof-use-rdb-preamble": preamble}) as node:
+    with Node(config={"aof-use-rdb-preamble": preamble}) as node:
         before = fill_with_gaps(node.call)
         node.call("BGREWRITEAOF")
         wait_until(lambda: b"aof_rewrite_in_progress:0" in node.call("INFO", "persistence"))

@@ -6,6 +6,7 @@ import hiredis
 import pytest
 
 from connections import raw_client
+from seeded import slow_after
 from shoal.testing import Cluster, Server
 
 LOOKS = [
@@ -58,7 +59,7 @@ def test_a_reply_in_slices_equals_that_of_a_transaction(node: Server, protocol: 
 
 
 @pytest.mark.parametrize("metric", ["key-count", "memory-bytes", "operations"])
-@pytest.mark.parametrize("order", ["ASC", "DESC"])
+@pytest.mark.parametrize("order", slow_after(1, ["ASC", "DESC"]))
 def test_slots_stay_ordered_while_keys_change(node: Server, metric: str, order: str) -> None:
     """Equal values are ordered by slot."""
     client, writer = raw_client(node), raw_client(node)

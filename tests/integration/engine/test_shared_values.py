@@ -10,11 +10,12 @@ from typing import Any
 import hiredis
 import pytest
 
+from seeded import slow_after
 from waiting import freeze, wait_until
 
 MB = 1 << 20
 VALUE = os.urandom(MB) * 24  # more than the buffers of a socket hold
-OPTIONS = ("--save", "", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
+OPTIONS = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 
 Start = Callable[..., Any]
 
@@ -42,8 +43,8 @@ def replica_of(start: Start, primary: Any, *options: str) -> Any:
 def test_a_value_is_never_copied_on_its_way_to_files_replicas_and_readers(
     ready_node: Start, options: Any
 ) -> None:
-    primary = ready_node(*OPTIONS, "--appendonly", "yes")
-    replica = replica_of(ready_node, primary, "--appendonly", "yes")
+    primary = ready_node(*OPTIONS)
+    replica = replica_of(ready_node, primary)
     client, before = primary.connect(), [peak_bytes(primary), peak_bytes(replica)]
     request = packed(("SET", "k", VALUE, *options))
     client.send(request[:-5])
@@ -75,21 +76,21 @@ def test_a_value_that_a_worker_leaves_to_the_main_thread_is_not_copied(
 SHORT = [("INCR", "n")] * 5000  # more than one read takes
 WRITES: dict[str, list[tuple[Any, ...]]] = {
     "SET EX": [("SET", "k", VALUE, "EX", 1000)],
+    "MSET": [("MSET", "a", 1, "k", VALUE, "b", 2)],
+    "APPEND": [("APPEND", "k", VALUE)],
+    "MULTI": [("MULTI",), ("INCR", "n"), ("SET", "k", VALUE), *SHORT, ("EXEC",)],
     "SET GET": [("SET", "k", VALUE, "NX", "GET")],
     "SETEX": [("SETEX", "k", 1000, VALUE)],
     "GETSET": [("GETSET", "k", VALUE)],
-    "MSET": [("MSET", "a", 1, "k", VALUE, "b", 2)],
     "MSETEX": [("MSETEX", 2, "a", 1, "k", VALUE, "PX", 10**6)],
-    "APPEND": [("APPEND", "k", VALUE)],
     "later changes": [("SET", "a", VALUE), ("EXPIRE", "a", 1000), ("RENAME", "a", "k"), ("PERSIST", "k")],
-    "MULTI": [("MULTI",), ("INCR", "n"), ("SET", "k", VALUE), *SHORT, ("EXEC",)],
     "MULTI with EX": [("MULTI",), ("PSETEX", "k", 10**6, VALUE), ("SELECT", 1), ("INCR", "n"), ("EXEC",)],
 }
 
 
-@pytest.mark.parametrize("name", WRITES)
+@pytest.mark.parametrize("name", slow_after(4, WRITES))
 def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(ready_node: Start, name: str) -> None:
-    options = (*OPTIONS, "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
+    options = (*OPTIONS, "--auto-aof-rewrite-percentage", "0")
     primary = ready_node(*options)
     replica = replica_of(ready_node, primary)
     client, empty_bytes = primary.connect(), peak_bytes(replica)
@@ -106,8 +107,8 @@ def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(ready_node: Sta
 
 
 def test_a_transaction_of_long_and_short_requests_arrives_everywhere_as_it_ran(ready_node: Start) -> None:
-    primary = ready_node(*OPTIONS, "--appendonly", "yes")
-    replica = replica_of(ready_node, primary, "--appendonly", "yes")
+    primary = ready_node(*OPTIONS)
+    replica = replica_of(ready_node, primary)
     nodes = primary, replica, replica_of(ready_node, replica)
     client, value = primary.connect(), VALUE[: 2 * MB]
     requests = [
@@ -143,6 +144,7 @@ def test_a_discarded_transaction_frees_its_long_requests(ready_node: Start) -> N
     wait_until(lambda: field(client, "used_memory") < 4 * MB, "the request is freed")
 
 
+@pytest.mark.cache_mode  # it loads a snapshot
 def test_a_file_is_loaded_without_a_second_copy(ready_node: Start) -> None:
     first = ready_node(*OPTIONS)
     client, empty_bytes = first.connect(), peak_bytes(first)
@@ -194,6 +196,7 @@ def test_a_change_right_after_the_write_does_not_reach_the_replica_early(ready_n
     assert replica.call("GET", "k") == client.call("GET", "k")
 
 
+@pytest.mark.cache_mode
 def test_late_readers_of_a_large_value_evict_nothing(ready_node: Start) -> None:
     node = ready_node(*OPTIONS, "--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru")
     client, readers = node.connect(), [node.connect() for _ in range(5)]

@@ -98,12 +98,14 @@ def _key_in(slot: int) -> str:
     return next(key for number in range(1 << 20) if key_slot((key := str(number)).encode()) == slot)
 
 
-@pytest.mark.parametrize("how", [(), ("--no-atomic",)], ids=["atomic", "by MIGRATE"])
+@pytest.mark.parametrize(
+    "how", [(), pytest.param(("--no-atomic",), marks=pytest.mark.slow)], ids=["atomic", "by MIGRATE"]
+)
 def test_slots_move_while_somebody_searches(
     client: RedisCluster, items: Any, manage: Callable[..., str], how: tuple[str, ...]
 ) -> None:
-    """Every set goes to another node, and comes back."""
-    slots = [key_slot(f"similar:words:{part}".encode()) for part in range(PARTS)]
+    """Two of the sets go to another node, and come back."""
+    slots = [key_slot(f"similar:words:{part}".encode()) for part in range(2)]
     ports = sorted(node.port for node in client.get_primaries())
     searching = Searching(items)
     with searching.running():

@@ -1,8 +1,12 @@
 """Copies share the templates of their originals."""
 
+import pytest
+
 from shared_names import LISTS, fill_rare_lists, sharing_count
 from shoal.testing import Node
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode
 
 AOF = {"appendonly": "yes", "appendfsync": "no"}
 

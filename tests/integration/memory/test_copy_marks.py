@@ -7,6 +7,8 @@ from node.base.copy_marks import SPARES_KEYS
 from shoal.testing import Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 
 @pytest.mark.parametrize("end", ["closed", "renamed"])
 def test_a_mark_lasts_as_long_as_its_connection_has_it(end: str) -> None:

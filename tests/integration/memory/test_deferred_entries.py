@@ -11,6 +11,8 @@ from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Cluster, Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 COUNT = 6000
 LIMIT_BYTES = 4 << 20  # enough for the keys, but not for their entries
 CACHE = {"maxmemory": LIMIT_BYTES, "maxmemory-policy": "allkeys-lru", "repl-diskless-sync-delay": 0}

@@ -7,8 +7,11 @@ from pathlib import Path
 import pytest
 import redis
 
+from seeded import slow_after
 from shoal.testing import Node
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode
 
 LIMIT = 20 << 20
 CONFIG = {
@@ -93,7 +96,7 @@ def promoted(kind: str) -> Iterator[Node]:
         yield first
 
 
-@pytest.mark.parametrize("kind", SHRUNKEN)
+@pytest.mark.parametrize("kind", slow_after(1, SHRUNKEN))
 def test_a_promotion_evicts_nothing(promoted: Node) -> None:
     assert_evicts_nothing(connect(promoted))
 
@@ -126,7 +129,7 @@ def test_free_memory_or_a_lower_limit_ends_the_surplus(promoted: Node, request_:
     wait_until(lambda: counted(client) * LIMIT <= client.info()["maxmemory"])
 
 
-@pytest.mark.parametrize("file", ["RDB", "AOF", "AOF of commands"])
+@pytest.mark.parametrize("file", slow_after(2, ["RDB", "AOF", "AOF of commands"]))
 def test_a_restart_with_larger_encodings_evicts_nothing(file: str) -> None:
     config = CONFIG | {"zset-max-listpack-entries": 0, "appendonly": "no" if file == "RDB" else "yes"}
     with Node(config=config | {"aof-use-rdb-preamble": "yes" if file == "AOF" else "no"}) as node:

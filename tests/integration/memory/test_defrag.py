@@ -48,7 +48,7 @@ class Node:
 @pytest.fixture
 def node(ready_node: Callable[..., Any]) -> Node:
     """Defragmentation is off until the test has made its holes."""
-    arguments = ("--save", "", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
+    arguments = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
     return Node(ready_node(*arguments, "--activedefrag", "no"))
 
 

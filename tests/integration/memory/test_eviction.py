@@ -11,8 +11,11 @@ import hiredis
 import pytest
 
 from programs import program
+from seeded import slow_after
 from shoal.testing import Node
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode
 
 MB = 1 << 20
 BATCH = 200
@@ -176,7 +179,7 @@ def test_info_shows_at_once_what_is_freed_without_a_change(ready_node):
     assert after < before - MB // 2
 
 
-@pytest.mark.parametrize("appendonly", ["no", "yes"])
+@pytest.mark.parametrize("appendonly", slow_after(1, ["no", "yes"]))
 def test_keys_from_before_an_lru_policy_survive_a_restart(ready_node, tmp_path, appendonly):
     files = ("--dir", str(tmp_path), "--appendonly", appendonly)
     fill = "for i = 1, 1e4 do redis.call('SET', ARGV[1]..i, 1) end"

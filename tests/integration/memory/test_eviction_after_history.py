@@ -8,6 +8,8 @@ from redis import Redis
 from shoal.testing import Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 CONFIG = {"maxmemory-policy": "allkeys-random", "repl-backlog-size": "16kb", "repl-diskless-sync-delay": 0}
 
 

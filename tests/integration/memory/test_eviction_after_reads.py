@@ -2,10 +2,13 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from redis import Redis
 
 from shoal.testing import Cluster, Node
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode
 
 
 def fill(client: Redis, free_bytes: int) -> None:

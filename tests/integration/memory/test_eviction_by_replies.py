@@ -10,6 +10,8 @@ from node.resp.encode import bulk
 from shoal.testing import Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 PAGE = bytes(range(256)) * 3000
 LINE = PAGE[:1024]
 LINES = b"*750\r\n" + bulk(LINE) * 750

@@ -10,6 +10,8 @@ from redis import OutOfMemoryError, Redis
 from shoal.testing import Cluster, Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 
 @pytest.fixture
 def client() -> Iterator[Redis]:

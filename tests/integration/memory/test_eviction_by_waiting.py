@@ -11,6 +11,8 @@ from node.resp.encode import command
 from shoal.testing import Cluster
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 ROOM_BYTES = 1 << 20
 
 

@@ -8,6 +8,8 @@ from redis import Redis
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 KEYS = 16_000
 VALUE_BYTES = 4_000_000
 

@@ -11,6 +11,8 @@ from held_snapshots import HELD_US
 from shoal.testing import Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 DATA_BYTES = 30 << 20
 """The bounds leave room for a third of this in buffers that a stalled thread holds."""
 

@@ -22,9 +22,10 @@ def prepare(client, count: int, size_bytes: int) -> None:
         assert client.call("HIMPORT", "PREPARE", b"%d" % name + bytes(size_bytes), bytes(size_bytes)) == b"OK"
 
 
+@pytest.mark.cache_mode
 @pytest.mark.parametrize(("count", "size_bytes"), [(4, MB // 4), (8000, 1)])
 def test_they_evict_no_keys(ready_node, count, size_bytes):
-    client = ready_node("--save", "", "--maxmemory-policy", "allkeys-lru").connect()
+    client = ready_node("--maxmemory-policy", "allkeys-lru").connect()
     client.call("SET", "a", 1)
     counted_bytes = figure(client, "used_memory") - figure(client, "mem_not_counted_for_evict")
     prepare(client, count, size_bytes)
@@ -35,7 +36,7 @@ def test_they_evict_no_keys(ready_node, count, size_bytes):
 
 
 def test_they_count_until_they_are_replaced_or_discarded(ready_node):
-    client = ready_node("--save", "").connect()
+    client = ready_node().connect()
     for name in "aabc":
         client.call("HIMPORT", "PREPARE", name, bytes(MB))
     assert total_bytes(client) // MB == 3
@@ -46,7 +47,7 @@ def test_they_count_until_they_are_replaced_or_discarded(ready_node):
 
 
 def test_their_client_is_evicted(ready_node):
-    node = ready_node("--save", "")
+    node = ready_node()
     client, admin = node.connect(), node.connect()
     prepare(client, 4, MB // 4)
     admin.call("CONFIG", "SET", "maxmemory-clients", MB)
@@ -55,7 +56,7 @@ def test_their_client_is_evicted(ready_node):
 
 
 def test_the_query_buffer_limit_bounds_them(ready_node):
-    node = ready_node("--save", "", "--client-query-buffer-limit", "1mb")
+    node = ready_node("--client-query-buffer-limit", "1mb")
     client, admin = node.connect(), node.connect()
     prepare(client, 3, MB // 8)
     assert "client-query-buffer-limit" in str(client.call("HIMPORT", "PREPARE", "last", bytes(MB // 4)))

@@ -9,6 +9,7 @@ import pytest
 import redis
 
 import every_type
+from seeded import slow_after
 from waiting import wait_until
 
 PAGE_BYTES = 4096
@@ -96,7 +97,7 @@ def test_dropped_values_do_not_pile_up(ready_node: Any, commands: list[str]) -> 
         assert transaction.info().execute()[-1]["used_memory"] < 4 * before_bytes + 4 * MB
 
 
-@pytest.mark.parametrize("way", ["disabled", "flushdb"])
+@pytest.mark.parametrize("way", slow_after(1, ["disabled", "flushdb"]))
 def test_a_full_sync_frees_the_old_data_as_fast_as_it_loads(ready_node: Any, way: str) -> None:
     options = (
         "--enable-debug-command",

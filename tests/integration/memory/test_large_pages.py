@@ -33,7 +33,7 @@ int madvise(void *start, size_t size, int advice) {
 @pytest.fixture
 def client(command_starter, tmp_path, monkeypatch):
     monkeypatch.setenv("LD_PRELOAD", preloaded(LARGE_PAGES, tmp_path))
-    return command_starter.start_ready("--save", "").connect()
+    return command_starter.start_ready().connect()
 
 
 def _value(number: int) -> bytes:

@@ -11,9 +11,12 @@ import pytest
 
 from address_space import leave_room
 from node.engine.files.crc64 import crc64
+from seeded import slow_after
 from shoal import testing
 from waiting import wait_until
 from wire import Wire
+
+pytestmark = pytest.mark.cache_mode  # rewrites of an AOF would change how much memory is left
 
 MB = 1 << 20
 MEMBER = "m" * 1024
@@ -409,10 +412,10 @@ def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     "command",
     [
         "SPOP set 40000",
-        "LMOVEM list other LEFT RIGHT COUNT 40000 BULK",
-        "ZMOVE zset other MIN COUNT 40000",
+        pytest.param("LMOVEM list other LEFT RIGHT COUNT 40000 BULK", marks=pytest.mark.slow),
+        pytest.param("ZMOVE zset other MIN COUNT 40000", marks=pytest.mark.slow),
         "XAUTOCLAIM stream g d 0 0 COUNT 40000 JUSTID",
-        "XREADGROUP GROUP g c STREAMS stream 0",
+        pytest.param("XREADGROUP GROUP g c STREAMS stream 0", marks=pytest.mark.slow),
     ],
 )
 def test_a_command_needs_memory_for_what_it_propagates(ready_node, command):
@@ -496,7 +499,7 @@ def test_a_replica_of_the_same_size_has_room_for_the_longest_script(ready_node):
     wait_until(lambda: reader.call("GET", name) == client.call("GET", name))
 
 
-@pytest.mark.parametrize("command", ["'DEL', i", "'GETDEL', i", "'PEXPIRE', i, 1e6"])
+@pytest.mark.parametrize("command", slow_after(1, ["'DEL', i", "'GETDEL', i", "'PEXPIRE', i, 1e6"]))
 def test_one_request_changes_many_compressed_strings_during_a_snapshot(ready_node, command):
     node = ready_node("--save", "", "--string-compression", "yes", "--rdbcompression", "no", *DEBUG)
     client, page = node.connect(), b"page" * 10_000
@@ -594,11 +597,11 @@ def test_a_consumer_that_asks_for_few_entries_gets_them_when_memory_is_short(cro
     "write",
     [
         "'RPUSH', 'k', v",
-        "unpack(i <= 200 and {'RPUSH', 'k', v:rep(100)} or {'PING'})",
+        pytest.param("unpack(i <= 200 and {'RPUSH', 'k', v:rep(100)} or {'PING'})", marks=pytest.mark.slow),
         "'SADD', 'k', v",
-        "'ZADD', 'k', i, v",
-        "'HSETEX', 'k', 'EX', 9000 + i, 'FIELDS', 1, i, v",
-        "'XADD', 'k', '*', 'f', v",
+        pytest.param("'ZADD', 'k', i, v", marks=pytest.mark.slow),
+        pytest.param("'HSETEX', 'k', 'EX', 9000 + i, 'FIELDS', 1, i, v", marks=pytest.mark.slow),
+        pytest.param("'XADD', 'k', '*', 'f', v", marks=pytest.mark.slow),
     ],
 )
 def test_a_replica_holds_a_long_collection_only_once(ready_node, write):
@@ -649,7 +652,9 @@ def test_a_long_field_is_copied_only_if_there_is_room(ready_node) -> None:
     assert client.call("HEXPIRE", "h", 0, "FIELDS", 1, "plain") == [2]
 
 
-@pytest.mark.parametrize("write", ["RPUSH {b}", "SADD {b}", "HSET {b} N", "ZADD {b} N", "ARSET {b} N"])
+@pytest.mark.parametrize(
+    "write", slow_after(2, ["RPUSH {b}", "SADD {b}", "HSET {b} N", "ZADD {b} N", "ARSET {b} N"])
+)
 def test_a_moved_collection_of_long_elements_needs_room_only_once(write: str) -> None:
     with testing.Cluster(shards=2, replicas=0, config={"cluster-node-timeout": 60_000}) as cluster:
         source, target = cluster.primaries

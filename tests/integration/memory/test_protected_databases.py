@@ -13,6 +13,8 @@ from node.config.file import CommandLine, ConfigFileError, load
 from shoal.testing import Cluster, Error, Node
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode
+
 LIMIT_BYTES = 8 << 20
 CACHE = {"maxmemory": LIMIT_BYTES, "maxmemory-policy": "allkeys-lru", "maxmemory-protected-databases": 1}
 

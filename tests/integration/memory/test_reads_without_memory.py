@@ -9,6 +9,8 @@ import pytest
 from address_space import room_of
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # rewrites of an AOF would change how much memory is left
+
 MB = 1 << 20
 LONG = 40 * MB
 COUNT = ("LIMIT", 0, 0, "TIMEOUT", 0)
@@ -63,9 +65,9 @@ def test_a_phrase_in_a_long_text_and_the_purge_of_its_words(node, call):
     ("definition", "piece", "count"),
     [
         ("SCHEMA t TEXT", "x ", 4_000_000),
-        ("SCHEMA t TEXT", "x", LONG),
+        pytest.param("SCHEMA t TEXT", "x", LONG, marks=pytest.mark.slow),
         ("SCHEMA t TAG", "x", LONG),
-        ("SCHEMA t TEXT NOINDEX SORTABLE", "x", LONG),
+        pytest.param("SCHEMA t TEXT NOINDEX SORTABLE", "x", LONG, marks=pytest.mark.slow),
         ("FILTER exists(@t) SCHEMA", "x", LONG),
     ],
 )
@@ -104,7 +106,13 @@ def test_argrep_ignores_case_without_a_copy(node, call):
 
 @pytest.mark.parametrize(
     ("start", "piece", "end"),
-    [('"', "x", '"'), ('"é', "x", '"'), ('"', r"\n", '"'), ("[", "0.123456789,", "1]"), ("[", "1,", "1]")],
+    [
+        ('"', "x", '"'),
+        pytest.param('"é', "x", '"', marks=pytest.mark.slow),
+        pytest.param('"', r"\n", '"', marks=pytest.mark.slow),
+        ("[", "0.123456789,", "1]"),
+        pytest.param("[", "1,", "1]", marks=pytest.mark.slow),
+    ],
 )
 def test_a_filter_reads_attributes_in_place(node, call, start, piece, end):
     value = start + piece * (LONG // len(piece)) + end
@@ -371,7 +379,9 @@ def test_an_entry_reaches_all_groups_although_its_copies_do_not_fit_at_once(node
         assert all(reader.reply() == [[b"k", [[b"1-0", entry]]]] for reader in readers)
 
 
-@pytest.mark.parametrize(("size", "count"), [(900_000, 1), (200_000, 1), (2000, 100)])
+@pytest.mark.parametrize(
+    ("size", "count"), [pytest.param(900_000, 1, marks=pytest.mark.slow), (200_000, 1), (2000, 100)]
+)
 def test_the_replies_of_many_clients_add_up_and_none_is_replaced(ready_node, size, count):
     node = ready_node("--save", "", "--appendonly", "yes")  # replies wait for the end of the turn
     call, job = node.connect().call, b"j" * 5000
@@ -395,10 +405,10 @@ def test_the_replies_of_many_clients_add_up_and_none_is_replaced(ready_node, siz
 @pytest.mark.parametrize(
     "requests",
     [
-        "COMMAND",
+        pytest.param("COMMAND", marks=pytest.mark.slow),
         "CLIENT LIST",
-        "HGETEX h EX 1000 FIELDS 1 f",
-        "SORT k BY nosort",
+        pytest.param("HGETEX h EX 1000 FIELDS 1 f", marks=pytest.mark.slow),
+        pytest.param("SORT k BY nosort", marks=pytest.mark.slow),
         "EVAL \"redis.call('INCR', 'n') return redis.call('LRANGE', 'k', 0, -1)\" 0",
         "MULTI; INCR n; LRANGE k 0 -1; EXEC",
     ],

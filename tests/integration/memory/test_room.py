@@ -10,8 +10,11 @@ import redis
 from click.testing import CliRunner
 
 from ctl.cli import cli
+from seeded import slow_after
 from slot_moves import REDIS, SHOAL, SLOT, VALKEY, Node, attach, fill, form, moving, outcome, start_move
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode
 
 Start = Callable[..., Node]
 Ctl = Callable[..., dict[str, Any]]
@@ -169,7 +172,7 @@ def test_replicas_need_room_too(cluster_node: Start, run: Ctl) -> None:
     assert run(source, *adding, status=1)["error"].startswith(f"{newcomer.address} has no room")
 
 
-@pytest.mark.parametrize("server", [SHOAL, REDIS, VALKEY])
+@pytest.mark.parametrize("server", slow_after(1, [SHOAL, REDIS, VALKEY]))
 @pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-lru"])
 def test_a_target_evicts_with_consent(cluster_node: Start, run: Ctl, server: str, policy: str) -> None:
     source, target = filled_pair(cluster_node, target_server=server)

@@ -41,7 +41,7 @@ def nodes(module_starter: Any, tmp_path_factory: pytest.TempPathFactory) -> tupl
     """A primary and its replica, both with the module."""
     path: Path = tmp_path_factory.mktemp("module") / "direct.py"
     path.write_text(MODULE)
-    options = ["--loadmodule", str(path), "--save", "", "--enable-debug-command", "yes"]
+    options = ["--loadmodule", str(path), "--enable-debug-command", "yes"]
     primary = module_starter.start_ready(*options, "--repl-diskless-sync-delay", "0")
     replica = module_starter.start_ready(*options, "--replicaof", "127.0.0.1", str(primary.port)).connect()
     wait_until(lambda: b"master_link_status:up" in replica.call("INFO", "replication"), "the replica is up")

@@ -28,9 +28,9 @@ def _text(reply: Any) -> Any:
 def test_its_session_reaches_the_replica_and_the_append_only_file(
     release: Path, limits: list[str], ready_node: Callable[..., Any]
 ) -> None:
-    options = ["--save", "", "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", *limits]
+    options = ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", *limits]
     options += [arg for path in release.glob("modules/*.py") for arg in ("--loadmodule", str(path))]
-    primary = ready_node(*options, "--appendonly", "yes")
+    primary = ready_node(*options)
     client = primary.connect()
     replica = ready_node(*options, "--replicaof", "127.0.0.1", str(primary.port)).connect()
     wait_until(lambda: b"master_link_status:up" in replica.call("INFO", "replication"), "the replica is up")
@@ -43,7 +43,7 @@ def test_its_session_reaches_the_replica_and_the_append_only_file(
     assert replica.call("DEBUG", "DIGEST") == digest
     client.lines(b"SHUTDOWN NOSAVE\r\n")
     assert primary.exit_status() == 0
-    restarted = ready_node(*options, "--appendonly", "yes", "--dir", str(primary.directory)).connect()
+    restarted = ready_node(*options, "--dir", str(primary.directory)).connect()
     wait_until(lambda: restarted.call("PING") == b"PONG", "the data is loaded")
     assert restarted.call("DEBUG", "DIGEST") == digest
 

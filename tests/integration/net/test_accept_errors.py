@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from preloaded import preloaded
+from seeded import slow_after
 from waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
@@ -144,7 +145,7 @@ def _answer(client: socket.socket, request: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("error", ERRORS)
-@pytest.mark.parametrize("listener", ["port", "unixsocket"])
+@pytest.mark.parametrize("listener", slow_after(1, ["port", "unixsocket"]))
 def test_a_client_port(faulty: Faulty, node: Any, listener: str, error: str) -> None:
     process, addresses = node
     with faulty.connected(process, addresses[listener], error) as client:

@@ -34,7 +34,7 @@ class Queue:
     """A node whose clients may have 1 MB together."""
 
     def __init__(self, ready_node, path, *options):
-        self.node = ready_node("--save", "", "--unixsocket", path, "--maxmemory-clients", "1mb", *options)
+        self.node = ready_node("--unixsocket", path, "--maxmemory-clients", "1mb", *options)
         self.call = self.node.connect().call
         self._path = path
 

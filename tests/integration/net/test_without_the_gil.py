@@ -9,6 +9,8 @@ import pytest
 from preloaded import preloaded
 from waiting import wait_until
 
+pytestmark = pytest.mark.cache_mode  # the thread that syncs the AOF locks other mutexes too
+
 COUNTING = """
 #include <dlfcn.h>
 #include <fcntl.h>

@@ -11,6 +11,7 @@ import redis
 
 from connections import raw_client
 from programs import find
+from seeded import slow_after
 from shoal.testing import Cluster
 from waiting import wait_until
 
@@ -70,7 +71,7 @@ def test_a_session_of_redis_cli_is_that_with_redis(
     assert shown[0] == shown[1]
 
 
-@pytest.mark.parametrize("threads", [1, 2])
+@pytest.mark.parametrize("threads", slow_after(1, [1, 2]))
 def test_others_are_served_and_see_nothing_of_it(ready_node: Start, threads: int) -> None:
     node = ready_node("--worker-threads", str(threads))
     client, other = debugging(node, "YES", WRITES), node.connect()
@@ -84,15 +85,11 @@ def test_others_are_served_and_see_nothing_of_it(ready_node: Start, threads: int
     wait_until(lambda: not children(node), "the child is gone")
 
 
-@pytest.mark.parametrize("in_cluster", ["no", "yes"])
+@pytest.mark.parametrize("in_cluster", slow_after(1, ["no", "yes"]))
 def test_with_sync_writers_wait_and_the_changes_stay(
     ready_node: Start, new_cluster: Callable[..., Cluster], in_cluster: str
 ) -> None:
-    node = (
-        new_cluster(1, {"appendonly": "yes"}).nodes[0]
-        if in_cluster == "yes"
-        else ready_node("--appendonly", "yes")
-    )
+    node = new_cluster(1).nodes[0] if in_cluster == "yes" else ready_node()
     reader, writer = raw_client(node), raw_client(node)
     client = debugging(node, "SYNC", "redis.call('PUBLISH', 'c', 'm') " + WRITES)
     client.call("step")
@@ -133,6 +130,7 @@ def test_an_aborted_script_cannot_continue(ready_node: Start) -> None:
     assert "script aborted for user request" in str(client.reply())
 
 
+@pytest.mark.guarantee
 def test_it_gives_no_more_than_a_script_has(ready_node: Start) -> None:
     node = ready_node()
     admin, client = node.connect(), node.connect()

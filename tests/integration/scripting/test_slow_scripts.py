@@ -52,7 +52,7 @@ def test_a_node_that_runs_a_script_is_not_taken_for_failed(new_cluster: Callable
 
 
 def test_a_signal_ends_a_script_that_has_not_written(ready_node: Start) -> None:
-    node = ready_node(*SLOW, "--save", "")
+    node = ready_node(*SLOW)
     client = node.connect()
     client.send(hiredis.pack_command(("EVAL", "while true do end", "0")))
     node.wait_for_log("Slow script detected")
@@ -65,7 +65,7 @@ def test_a_signal_ends_a_script_that_has_not_written(ready_node: Start) -> None:
 
 
 def test_a_signal_waits_for_a_script_that_has_written(ready_node: Start) -> None:
-    node = ready_node(*NAPPING, "--appendonly", "yes")
+    node = ready_node(*NAPPING)
     client = node.connect()
     client.call("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 1)
     script = f"redis.call('SET', 'k', 'a') {NAPS} redis.call('SET', 'k', 'b') return 'done'"
@@ -74,12 +74,12 @@ def test_a_signal_waits_for_a_script_that_has_written(ready_node: Start) -> None
     node.process.send_signal(signal.SIGTERM)
     assert client.reply() == b"done"
     assert node.exit_status() == 0
-    again = ready_node("--appendonly", "yes", "--dir", str(node.directory))
+    again = ready_node("--dir", str(node.directory))
     assert again.connect().call("GET", "k") == b"b"
 
 
 def test_shutdown_nosave_ends_any_script(ready_node: Start) -> None:
-    node = ready_node(*SLOW, "--save", "")
+    node = ready_node(*SLOW)
     client, other = node.connect(), node.connect()
     client.send(hiredis.pack_command(("EVAL", "redis.call('SET', 'k', 'a') while true do end", "0")))
     node.wait_for_log("Slow script detected")

@@ -139,7 +139,7 @@ def test_a_replica_follows_every_change(ready_node):
 
 
 def test_documents_are_deleted_in_batches_between_other_requests(ready_node):
-    node = ready_node("--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes")
+    node = ready_node("--enable-debug-command", "yes")
     ask = connect(node)
     with (
         redis.Redis(port=node.port) as client,

@@ -4,11 +4,14 @@ import pytest
 import redis
 
 from connections import shut_down
+from seeded import slow_after
 from waiting import wait_until
+
+pytestmark = pytest.mark.cache_mode
 
 INDEXES, KEYS = 40, 3000
 SCHEMA = "t TEXT g TAG n NUMERIC v VECTOR HNSW 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2"
-CACHE = ("--maxmemory-policy", "allkeys-lru", "--repl-diskless-sync-delay", "0", "--save", "")
+CACHE = ("--maxmemory-policy", "allkeys-lru", "--repl-diskless-sync-delay", "0")
 INDEX_BYTES_MAX = 160 << 10
 
 
@@ -29,7 +32,7 @@ def assert_complete(client, count=KEYS):
     assert (info["evicted_keys"], info["search_total_num_docs_in_indexes"]) == (0, count)
 
 
-@pytest.mark.parametrize("event", ["create", "alter", "restart", "full sync"])
+@pytest.mark.parametrize("event", slow_after(2, ["create", "restart", "alter", "full sync"]))
 def test_scans_of_many_indexes_evict_nothing(ready_node, event):
     node = ready_node(*CACHE)
     with connect(node) as client:
@@ -81,7 +84,7 @@ FLAT = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 @pytest.mark.parametrize(
     ("schema", "count", "write"),
     [
-        ("t TEXT", 20_000, WORDS + "redis.call('HSET', i, 't', t)"),
+        pytest.param("t TEXT", 20_000, WORDS + "redis.call('HSET', i, 't', t)", marks=pytest.mark.slow),
         (" ".join(f"{j} NUMERIC" for j in range(1, 21)), 9000, NUMBERS),
         (
             "v VECTOR HNSW 10 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 4",
@@ -185,6 +188,7 @@ def test_restored_documents_evict_nothing(ready_node):
         assert_complete(client, 4000)
 
 
+@pytest.mark.slow
 def test_documents_that_return_with_their_slots_evict_nothing(new_cluster):
     cluster = new_cluster(1, {"maxmemory-policy": "allkeys-lru"})
     home, away = cluster.nodes[0], cluster.join(cluster.start_node())

@@ -11,7 +11,7 @@ from search_data import COUNT, check, define, fill
 from transcripts import RECORDINGS, making_requests
 from waiting import wait_until
 
-OPTIONS = ("--enable-debug-command", "yes", "--save", "", "--repl-diskless-sync-delay", "0")
+OPTIONS = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 
 
 @pytest.fixture
@@ -41,6 +41,7 @@ def saved(call, directory) -> bytes:
     return (directory / "dump.rdb").read_bytes()
 
 
+@pytest.mark.cache_mode
 def test_a_snapshot_has_the_definitions_and_graphs(start, tmp_path):
     _, call = start()
     assert re.findall(rb"shoal-[a-z-]+", saved(call, tmp_path)) == [b"shoal-data-version"]
@@ -59,7 +60,7 @@ def test_a_snapshot_has_the_definitions_and_graphs(start, tmp_path):
 
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_a_rewritten_aof_has_the_definitions(start, preamble):
-    options = ("--appendonly", "yes", "--appendfsync", "no", "--aof-use-rdb-preamble", preamble)
+    options = ("--aof-use-rdb-preamble", preamble)
     _, call = start(*options)
     define(call)
     fill(call)

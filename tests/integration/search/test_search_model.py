@@ -10,6 +10,7 @@ from redis.crc import key_slot
 
 import search_model as model
 from connections import raw_client
+from seeded import slow_after
 from slot_moves import form
 from waiting import wait_until
 
@@ -183,7 +184,7 @@ class Trial:
             self.expire()
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", slow_after(1, range(2)))
 @pytest.mark.parametrize("is_json", [False, True], ids=["hash", "json"])
 def test_one_node(ready_node: Callable[..., Any], is_json: bool, seed: int) -> None:
     Trial(2 * seed + is_json, is_json, [ready_node().connect()]).run(rounds=8, queries=30)

@@ -108,7 +108,7 @@ class Site:
         port = port or self.free_port()
         path = self.directory / f"data-{port}"
         path.mkdir(exist_ok=True)
-        options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(path)]
+        options = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(path)]
         options += ["--repl-diskless-sync-delay", "0"]
         if self.servers and port != self.servers[0].port:
             options += ["--replicaof", f"127.0.0.1 {self.servers[0].port}"]

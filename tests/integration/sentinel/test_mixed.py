@@ -4,11 +4,13 @@ from typing import Any
 
 import pytest
 
+from seeded import slow_after
+
 NAME = "mymaster"
 NEVER = 9
 
 
-@pytest.mark.parametrize("servers", ["shoal", "redis"])
+@pytest.mark.parametrize("servers", slow_after(1, ["shoal", "redis"]))
 @pytest.mark.parametrize("leader", ["shoal", "redis"])
 def test_either_leads_and_all_follow(site, leader, servers):
     """Only the one that is to lead may call the primary objectively down; the others just vote."""

@@ -63,7 +63,8 @@ def test_a_file_of_the_last_release_stays_open_until_it_gets_a_password(run, tmp
 
 
 @pytest.mark.parametrize(
-    ("option", "count"), [("--node-option protected-mode=no", 2), ("--password secret", 0)]
+    ("option", "count"),
+    [pytest.param("--node-option protected-mode=no", 2, marks=pytest.mark.slow), ("--password secret", 0)],
 )
 def test_sentinels_of_ctl_admit_each_other_and_doctor_reports_open_ones(run, option, count):
     found = run(

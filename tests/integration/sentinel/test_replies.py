@@ -10,6 +10,8 @@ import pytest
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.costly
+
 NAME = "mymaster"
 _AGES = {
     "last-ping-sent", "last-ok-ping-reply", "last-ping-reply", "info-refresh", "role-reported-time",

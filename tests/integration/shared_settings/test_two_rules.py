@@ -5,6 +5,7 @@ import random
 import pytest
 import redis
 
+from seeded import slow_after
 from shoal import testing
 from waiting import wait_until
 
@@ -25,7 +26,7 @@ def in_transaction(node, *request):
         client.pipeline().execute_command(*request).execute()
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", slow_after(1, range(4)))
 def test_routes_crossed_with_changes_and_restarts(seed):
     rng, users, shared, own = random.Random(seed), {}, AT_START, {}
     with testing.Cluster(shards=2, replicas=1, proxy=True, config={"requirepass": "secret"}) as cluster:

@@ -104,6 +104,7 @@ def test_info_says_what_has_stopped_them(node):
     assert b"cmdstat_set:calls=5000," in client.call("INFO", "commandstats")
 
 
+@pytest.mark.cache_mode  # a durable write waits for the main thread, and so for the script
 def test_a_long_script_delays_only_its_own_slots(ready_node, threaded):
     node = ready_node(*threaded, "--busy-reply-threshold", "0")
     slow, waiting, other = node.connect(), node.connect(), node.connect()
@@ -353,7 +354,7 @@ def test_the_last_replies_are_sent(ready_node, threaded):
     "last", [("EVAL", "return redis.call('DBSIZE')", 0), ("INCR", "held")], ids=["main thread", "slot"]
 )
 def test_a_client_that_has_ended_its_input_is_served_however_long_it_waits(ready_node, threaded, last):
-    node = ready_node(*threaded)
+    node = ready_node(*threaded, "--busy-reply-threshold", "600000")
     slow, waiting = node.connect(), node.connect()
     script = """
         local begun = os.clock()

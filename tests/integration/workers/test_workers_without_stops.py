@@ -12,7 +12,7 @@ import pytest
 from waiting import wait_until
 
 MB = 1 << 20
-DEBUG = ("--enable-debug-command", "local", "--save", "")
+DEBUG = ("--enable-debug-command", "local")
 
 
 @pytest.fixture(scope="module")
@@ -64,6 +64,7 @@ def limit_memory(client, policy, room_bytes):
     return limit
 
 
+@pytest.mark.cache_mode
 def test_they_go_on_beside_an_endless_script(ready_node, threaded):
     """Anything that stopped the workers would wait for ever."""
     node = ready_node(
