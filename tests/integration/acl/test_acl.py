@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 import redis
 
+pytestmark = pytest.mark.quick
+
 CONF = """
 user default on >main ~* &* +@all
 user reader on >secret %R~data:* +@read +@connection -@dangerous

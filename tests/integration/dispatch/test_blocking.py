@@ -10,6 +10,8 @@ import pytest
 from connections import raw_client
 from waiting import wait_until
 
+pytestmark = pytest.mark.quick
+
 DEADLINE_S = 60.0
 
 

@@ -9,6 +9,8 @@ import pytest
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture(autouse=True)
 def _nobody_else_notices(request):

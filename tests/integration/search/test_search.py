@@ -8,6 +8,8 @@ import pytest
 
 from waiting import wait_until
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def client(shared_node: Any) -> Any:

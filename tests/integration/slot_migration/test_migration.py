@@ -459,7 +459,14 @@ def test_a_target_killed_after_the_handover_is_replaced_with_all_data(
 
 
 @pytest.mark.slow
-def test_a_target_killed_with_the_grant_in_its_hands(make_cluster: Callable[..., Cluster]) -> None:
+@pytest.mark.parametrize(
+    "message",
+    ["did not take over", pytest.param("failed before any node saw", marks=pytest.mark.cache_mode)],
+    ids=["default", "cache"],
+)
+def test_a_target_killed_with_the_grant_in_its_hands(
+    make_cluster: Callable[..., Cluster], message: str
+) -> None:
     """Nobody knows whether it took the slots: they stay closed until the cluster has found that it failed and
     no one claims them; then the source goes on, and a target that comes back owns nothing of them.
     """
@@ -475,7 +482,7 @@ def test_a_target_killed_with_the_grant_in_its_hands(make_cluster: Callable[...,
     assert source.job()["state"] == "failover-granted"
     assert source.redis.set(key, "later")  # waits until it is decided
     assert source.job()["state"] == "failed"
-    assert "failed before any node saw" in source.job()["message"]
+    assert message in source.job()["message"]
     target.restart()
     cluster.settle()
     wait_until(lambda: other.redis.execute_command("CLUSTER SLOTS")[0][2][1] == source.port, "agreed")

@@ -199,9 +199,20 @@ def test_clients_of_a_hot_key_join_one_worker(ready_node):
     wait_until(have_joined)
 
 
+HUGE_STACKS = """
+import threading
+
+def start(thread, start=threading.Thread.start):
+    threading.stack_size(0 if thread.name == "aof sync" else 1 << 60)
+    start(thread)
+
+threading.Thread.start = start
+"""
+
+
 def test_threads_that_the_system_refuses_are_reported_in_a_line(start_node, threaded, tmp_path):
     module, any_module = tmp_path / "huge_stacks.py", Path(__file__).parents[1] / "bugs.py"
-    module.write_text(any_module.read_text() + "import threading\nthreading.stack_size(1 << 60)\n")
+    module.write_text(any_module.read_text() + HUGE_STACKS)
     node = start_node(*threaded, "--loadmodule", str(module))
     assert node.exit_status() == 1
     assert node.logged().endswith("Can't create 4 worker threads: the system refuses more threads\n")
