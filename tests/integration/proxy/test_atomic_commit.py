@@ -436,7 +436,7 @@ def test_transactions_are_refused_while_valkey_is_a_member():
         valkey = cluster.join(
             cluster.start_node(server=program("valkey-9/valkey-server")), replica_of=cluster.nodes[0]
         )
-        wait_until(lambda: "Run Shoal 0.15 or later on all nodes" in transact())
+        wait_until(lambda: "Run Shoal on all nodes" in transact())
         assert client.mset({"a": 2, "b": 2})
         valkey.kill()
         for node in cluster.nodes[:2]:

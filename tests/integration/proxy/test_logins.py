@@ -4,9 +4,10 @@ import socket
 
 import pytest
 import redis
+import trustme
 
 from programs import program
-from shoal.testing import Cluster
+from shoal.testing import Cluster, Tls
 from waiting import wait_until
 
 
@@ -88,6 +89,27 @@ def test_a_certificate_logs_its_user_in_at_all_nodes(free_port, tls_arguments, c
         ) as client:
             assert wait_until(lambda: client.set("a", 1), not_yet=redis.ConnectionError)
             assert b"user=client" in pair.nodes[1].call("CLIENT", "LIST")
+
+
+def test_nodes_that_have_only_certificates_forward_transactions(free_port, tmp_path):
+    """No administrator has a password, so the nodes have no secret to prove."""
+    authority = trustme.CA()
+    issued = authority.issue_cert("127.0.0.1", common_name="admin")
+    ca, cert, key = (tmp_path / name for name in ("ca.crt", "admin.crt", "admin.key"))
+    authority.cert_pem.write_to_path(ca)
+    issued.cert_chain_pems[0].write_to_path(cert)
+    issued.private_key_pem.write_to_path(key)
+    (users := tmp_path / "users.conf").write_text("user default off\nuser admin on ~* &* +@all\n")
+    ports = [{"cluster-proxy-tls-port": free_port()} for _ in range(2)]
+    config = {"include": str(users), "tls-auth-clients-user": "cn", "cluster-node-timeout": 15_000}
+    login = {"ssl": True, "ssl_ca_certs": str(ca), "ssl_certfile": str(cert), "ssl_keyfile": str(key)}
+    with (
+        Cluster(shards=2, replicas=0, tls=Tls(ca, cert, key), config=config, node_config=ports) as pair,
+        redis.Redis("127.0.0.1", ports[0]["cluster-proxy-tls-port"], **login) as client,
+    ):
+        wait_until(client.ping, not_yet=redis.ConnectionError)
+        assert client.pipeline().incr("a").incr("b").execute() == [1, 1]
+        assert pair.nodes[1].call("CLUSTER", "SHARED")[-2:] == [b"bus", b"off"]
 
 
 def test_a_challenge_alone_grants_nothing():

@@ -16,7 +16,7 @@ CROSS = (
     "as in {user1}:name and {user1}:mail, or use an unsharded database "
     "(SELECT 1, with cluster-unsharded-databases yes) or a cluster made with --one-shard."
 )
-LACKS_SUPPORT = CROSS.replace("Give", "Run Shoal 0.15 or later on all nodes, give")
+LACKS_SUPPORT = CROSS.replace("Give", "Run Shoal on all nodes, give")
 
 
 @pytest.mark.quick

@@ -7,13 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner
 
 from ctl.cli import cli
-from ctl.core.commands.option_names import REMOVED_OPTIONS
 from releases import RELEASES, json_fields, offered, recorded, verbs
-
-CHANGELOG = Path(__file__).parents[4] / "CHANGELOG.md"
 
 pytestmark = [pytest.mark.costly, pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)]
 
@@ -26,13 +22,9 @@ def ports(shared_ctl: Any, free_run: Callable[[int], int]) -> range:
 
 
 def test_its_verbs_and_flags_exist(release: Path) -> None:
-    """A flag that was removed names its replacement, and has an entry in the changelog."""
     now = dict(verbs(cli))
     for verb, flags in offered(release)["ctl"].items():
-        for flag in set(flags.split()) - set(now[verb]):
-            refusal = CliRunner().invoke(cli, [*verb.split()[1:], flag])
-            assert (refusal.exit_code, REMOVED_OPTIONS[flag] in refusal.stderr) == (2, True), verb
-            assert f"`{flag}`" in CHANGELOG.read_text()
+        assert set(flags.split()) <= set(now[verb]), verb
 
 
 def test_its_command_lines_give_the_same_status_and_fields(

@@ -26,5 +26,5 @@ def test_redis_8_and_valkey_8_are_incompatible(servers: set[str], clash: bool) -
 
 
 def test_the_servers_whose_import_mode_ctl_must_end_and_hide() -> None:
-    servers = ["valkey 9.1.0", "shoal 0.10.0", "shoal 0.14.0", "redis 8.8.0"]
-    assert [*filter(keeps_import_mode, servers)] == servers[:2]
+    servers = ["valkey 9.1.0", "shoal 0.15.0", "redis 8.8.0"]
+    assert [*filter(keeps_import_mode, servers)] == servers[:1]

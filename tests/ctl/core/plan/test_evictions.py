@@ -25,7 +25,7 @@ def test_only_a_cache_that_is_not_full_loses_keys(before_mb, after_mb, is_loss):
     assert (evictions.key_count, bool(evictions.losses), bool(evictions.notes)) == (9, is_loss, not is_loss)
 
 
-@pytest.mark.parametrize(("version", "is_loss"), [("0.10.0", True), ("0.14.0", False)])
+@pytest.mark.parametrize(("version", "is_loss"), [("0.10.0", True), ("0.15.0", False)])
 def test_earlier_releases_evict_for_a_reader(version, is_loss):
     server = {"server_name": "shoal", "shoal_version": version}
     assert bool(Evictions(NODE, info(80, 0) | server, info(60, 9) | server).losses) == is_loss
