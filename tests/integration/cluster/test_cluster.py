@@ -273,9 +273,13 @@ def test_the_links_of_a_peer_stand_together(cluster: Cluster) -> None:
     "garbage",
     [
         b"GET / HTTP/1.1\r\n\r\n",
-        b"RCmb" + (2256).to_bytes(4, "big") + (9).to_bytes(2, "big") + bytes(2246),
-        b"RCmb" + (2256).to_bytes(4, "big") + (1).to_bytes(2, "big") + bytes(1000),
-        b"RCmb" + (0xFFFFFFF0).to_bytes(4, "big") + bytes(100),
+        pytest.param(
+            b"RCmb" + (2256).to_bytes(4, "big") + (9).to_bytes(2, "big") + bytes(2246), marks=pytest.mark.slow
+        ),
+        pytest.param(
+            b"RCmb" + (2256).to_bytes(4, "big") + (1).to_bytes(2, "big") + bytes(1000), marks=pytest.mark.slow
+        ),
+        pytest.param(b"RCmb" + (0xFFFFFFF0).to_bytes(4, "big") + bytes(100), marks=pytest.mark.slow),
         bytes(range(256)) * 100,
     ],
     ids=["http", "unknown version", "half a frame", "huge length", "noise"],

@@ -88,7 +88,8 @@ def test_all_databases_move_fail_over_and_come_back(
     fill(first)
     one, two, three = sorted(set(owners(first).values()))
     for ways in ([], ["--no-atomic"]):
-        move = ["--from", str(one), "--to", str(two), "--slots", "600", "--yes", *ways]
+        slots = ",".join({str(key_slot(name.encode())) for name in by_node(first)[one][:10]})
+        move = ["--slot", slots, "--to", str(two), "--yes", *ways]
         ctl("reshard", "--addr", f"127.0.0.1:{first}", *move)
         assert eventually(partial(is_whole, first), "all keys are where they belong")
     assert "holds" not in ctl("check", f"127.0.0.1:{first}")

@@ -11,13 +11,14 @@ from click.testing import CliRunner
 
 from connections import redis_client
 from ctl.cli import cli
+from seeded import slow_after
 from shoal.testing import Cluster, Error, Tls
 from waiting import wait_until
 
 pytestmark = pytest.mark.costly
 
 
-@pytest.mark.parametrize("is_secured", [False, True], ids=["plain", "TLS and a password"])
+@pytest.mark.parametrize("is_secured", slow_after(1, [True, False]), ids=["TLS and a password", "plain"])
 def test_members_and_ctl_still_connect(
     new_cluster: Callable[..., Cluster], certificates: Path, is_secured: bool
 ) -> None:

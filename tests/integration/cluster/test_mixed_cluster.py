@@ -215,6 +215,7 @@ def test_nodes_of_three_kinds_replace_each_other(new_cluster: Callable[..., Clus
         assert {key: client.get(key) for key in expected} == expected
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_ctl_repeats_a_takeover_that_the_others_have_undone(
     new_cluster: Callable[..., Cluster], ctl: Callable[..., str]

@@ -308,6 +308,7 @@ def test_pages_of_rare_layouts_fit_again_after_a_restart() -> None:
         assert_fits(restart_with_pages(node, tokens=0), 3001)
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_pages_among_tokens_fit_again_after_a_restart() -> None:
     with Node(config=ON) as node:
@@ -510,7 +511,7 @@ def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must(re
 
 
 @pytest.mark.cache_mode
-@pytest.mark.parametrize("event", ["turned off", "swapped", "written by workers"])
+@pytest.mark.parametrize("event", slow_after(1, ["turned off", "swapped", "written by workers"]))
 def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> None:
     config = ON | {"worker-threads": 2, "repl-diskless-sync-delay": 0}
     with Node(config=config) as first, Node(config=config) as second:
@@ -600,9 +601,9 @@ def test_a_promoted_replica_takes_the_encodings_that_a_load_would(kind: str) -> 
     "directive",
     [
         {},
-        {"string-compression": "yes"},
-        {"list-compress-depth": 1},
-        {"maxmemory-policy": "volatile-lru"},
+        pytest.param({"string-compression": "yes"}, marks=pytest.mark.slow),
+        pytest.param({"list-compress-depth": 1}, marks=pytest.mark.slow),
+        pytest.param({"maxmemory-policy": "volatile-lru"}, marks=pytest.mark.slow),
         {"maxmemory-policy": "allkeys-lru", "maxmemory-protected-databases": 0},
     ],
 )

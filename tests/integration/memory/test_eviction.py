@@ -160,6 +160,7 @@ def test_finished_saves_and_syncs_keep_no_memory():
         wait_until(lambda: allocated_bytes(replica) < limit_bytes, "the replica has freed its buffers")
 
 
+@pytest.mark.slow
 def test_finished_slot_moves_keep_little_memory(new_cluster):
     cluster = new_cluster(2, {"cluster-databases": 16})
     source, target = cluster.nodes

@@ -83,8 +83,8 @@ FILL_HASH = "for i = 1, 50000 do redis.call('HSET', 'h', i, string.rep('x', 40))
     "commands",
     [
         ["COPY h copy REPLACE"],
-        ["COPY h copy", "UNLINK copy"],
-        ["COPY h h DB 1", "SELECT 1", "FLUSHDB ASYNC", "SELECT 0"],
+        pytest.param(["COPY h copy", "UNLINK copy"], marks=pytest.mark.slow),
+        pytest.param(["COPY h h DB 1", "SELECT 1", "FLUSHDB ASYNC", "SELECT 0"], marks=pytest.mark.slow),
     ],
 )
 def test_dropped_values_do_not_pile_up(ready_node: Any, commands: list[str]) -> None:

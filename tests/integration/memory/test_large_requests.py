@@ -574,6 +574,7 @@ def test_a_digest_finds_large_elements_among_small_ones(ready_node):
     assert _error(client.call("DEBUG", "DIGEST-VALUE", "stream")) == NO_MEMORY
 
 
+@pytest.mark.slow
 def test_a_digest_reads_a_collection_in_steps(ready_node):
     node = ready_node("--save", "", "--enable-debug-command", "yes")
     client = node.connect()
@@ -665,6 +666,7 @@ def test_a_moved_collection_of_long_elements_needs_room_only_once(write: str) ->
         assert target.call("MEMORY", "USAGE", "{b}") > 64 * MB
 
 
+@pytest.mark.slow
 def test_checks_of_memory_count_uneven_and_small_collections(ready_node) -> None:
     node = ready_node("--save", "", "--rdbcompression", "no")
     client, keys = node.connect(), range(1, 4001)

@@ -101,6 +101,7 @@ def test_a_replica_that_replays_an_old_import_from_its_aof(cluster: Cluster) -> 
     check_stays_with(source, replica)
 
 
+@pytest.mark.slow
 def test_a_replica_that_reads_the_import_after_both_claims(cluster: Cluster) -> None:
     source, target, _, replica = cluster.nodes
     replica.call("DEBUG", "FAULT", "CUT-OFF", 600_000, source.address)

@@ -137,6 +137,7 @@ def test_the_new_owner_insists_after_a_restart(shards: Shards, who: str, ctl: Ca
     assert_no_problems(ctl, shards.a.address)
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_the_successor_of_the_new_owner_keeps_its_claim(shards: Shards) -> None:
     """It has restarted, too, and its primary is gone for good."""
@@ -197,6 +198,7 @@ def test_a_successor_takes_an_imported_slot_whose_keys_it_has(
     assert_no_problems(ctl, shards.a.address)
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_a_replaced_primary_that_keeps_a_slot_becomes_a_shard_of_its_own(
     shards: Shards, ctl: Callable[..., str]

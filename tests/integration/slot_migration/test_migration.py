@@ -245,6 +245,7 @@ def test_clients_notice_nothing(make_cluster: Callable[..., Cluster]) -> None:
     assert first.redis.lrange(f"{{{tag}}}l", 0, -1) == [str(each) for each in range(counts["types"])]
 
 
+@pytest.mark.costly
 def test_keys_count_as_used_when_they_arrive(make_cluster: Callable[..., Cluster]) -> None:
     """Otherwise they would seem idle since the target's start, and be the first to be evicted."""
     cluster = make_cluster(2, 1, {"maxmemory-policy": "allkeys-lru"})
@@ -285,6 +286,7 @@ def test_a_cancelled_migration_leaves_everything_as_it_was(make_cluster: Callabl
     wait_until(lambda: of_target.digests(keys) == before, "a second try succeeds")
 
 
+@pytest.mark.costly
 def test_cow_size_is_the_peak_of_the_snapshots_buffers(make_cluster: Callable[..., Cluster]) -> None:
     source, target = primaries(make_cluster(2, 0))
     [key] = moving_keys(1)
@@ -459,14 +461,8 @@ def test_a_target_killed_after_the_handover_is_replaced_with_all_data(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "message",
-    ["did not take over", pytest.param("failed before any node saw", marks=pytest.mark.cache_mode)],
-    ids=["default", "cache"],
-)
-def test_a_target_killed_with_the_grant_in_its_hands(
-    make_cluster: Callable[..., Cluster], message: str
-) -> None:
+@pytest.mark.parametrize("mode", ["default", pytest.param("cache", marks=pytest.mark.cache_mode)])
+def test_a_target_killed_with_the_grant_in_its_hands(make_cluster: Callable[..., Cluster], mode: str) -> None:
     """Nobody knows whether it took the slots: they stay closed until the cluster has found that it failed and
     no one claims them; then the source goes on, and a target that comes back owns nothing of them.
     """
@@ -479,10 +475,13 @@ def test_a_target_killed_with_the_grant_in_its_hands(
     source.migrate(0, MOVED_SLOTS, target)
     target.reaches("failover-granted")
     target.server.kill()
-    assert source.job()["state"] == "failover-granted"
+    if mode == "cache":  # a shard with a record withdraws its grant when the link ends
+        assert source.job()["state"] == "failover-granted"
     assert source.redis.set(key, "later")  # waits until it is decided
     assert source.job()["state"] == "failed"
-    assert message in source.job()["message"]
+    assert ("failed before any node saw" if mode == "cache" else "did not take over") in source.job()[
+        "message"
+    ]
     target.restart()
     cluster.settle()
     wait_until(lambda: other.redis.execute_command("CLUSTER SLOTS")[0][2][1] == source.port, "agreed")

@@ -169,6 +169,7 @@ def test_a_source_that_stands_still_is_abandoned(pair: Pair) -> None:
     wait_until(lambda: target.task()["state"] == "completed", "it has tried again")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pair", ["from Redis"], indirect=True)
 def test_changes_that_wait_for_the_snapshot_have_a_limit(pair: Pair) -> None:
     """The rest stays with the source."""

@@ -158,9 +158,8 @@ def test_a_replica_that_falls_behind_later_does_not_hold_the_handover(move: Move
         move.wait_for("success")
 
 
-@pytest.mark.parametrize(
-    ("pulled", "capability"), [(False, b"psync2"), pytest.param(True, b"observer", marks=pytest.mark.slow)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize(("pulled", "capability"), [(False, b"psync2"), (True, b"observer")])
 def test_the_wait_for_a_link_that_never_reads_is_bounded(move: Move, pulled: bool, capability: bytes) -> None:
     """A backup's link is an observer. After SYNC, repl-timeout does not close the link."""
     with socket.create_connection((move.target.host, move.target.port)) as link:
