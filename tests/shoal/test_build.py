@@ -247,6 +247,7 @@ def test_a_module_gets_only_the_inline_functions_that_it_calls(build: Build, tmp
     assert take_compiled(tmp_path) == {"base"}
 
 
+@pytest.mark.slow
 def test_a_module_built_from_other_declarations_is_not_imported(build: Build, tmp_path: Path) -> None:
     user = "from node.sample.base cimport twice\n\ntwice(1)\n"
     sources = {"base.pxd": INLINE, "base": IMPLEMENTED}

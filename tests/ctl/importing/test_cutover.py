@@ -19,12 +19,13 @@ from redis.exceptions import ResponseError
 from ctl.core.execute.connect.fleet import Fleet
 from ctl.importing.execute.cutover import REFUSING, SourceWrites
 from ctl.snapshot import parse_info
+from seeded import slow_after
 from shoal.testing import Cluster, Node
 from waiting import PACE_S, wait_until
 
 pytestmark = pytest.mark.costly
 
-SERVERS = ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
+SERVERS = ["shoal", "redis-8/redis-server", "valkey-9/valkey-server", "redis-server"]
 CLUSTERS = ["redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
 
 
@@ -52,7 +53,8 @@ def writing(source: Any) -> Iterator[dict[str, int]]:
         writer.join()
 
 
-@pytest.mark.parametrize("name", SERVERS)
+@pytest.mark.guarantee
+@pytest.mark.parametrize("name", slow_after(2, SERVERS))
 def test_a_source_refuses_writes_after_the_cut_over(name: str, start: Any, target: Any) -> None:
     """Every write that was acknowledged is in the cluster; no later one is taken."""
     source = start(name)
@@ -78,7 +80,7 @@ def test_a_source_refuses_writes_after_the_cut_over(name: str, start: Any, targe
     assert (settings["min-replicas-to-write"], settings["min-replicas-max-lag"]) == ("0", "0")
 
 
-@pytest.mark.parametrize("name", CLUSTERS)
+@pytest.mark.parametrize("name", slow_after(1, CLUSTERS))
 def test_a_source_cluster_refuses_writes_on_all_its_nodes(
     name: str, target: Any, tmp_path: Path, free_run: Callable[[int], int], request: pytest.FixtureRequest
 ) -> None:
@@ -113,12 +115,13 @@ def lose(source: Any) -> None:
     source.client_kill_filter(_type="replica")
 
 
-@pytest.mark.parametrize("step", ["pause", "offsets", "refuse"])
+@pytest.mark.guarantee
+@pytest.mark.parametrize("step", slow_after(2, ["pause", "refuse", "offsets"]))
 @pytest.mark.parametrize(
     ("event", "status"),
     [
         pytest.param(interrupt(signal.SIGINT), 130, id="ctrl-c"),
-        pytest.param(interrupt(signal.SIGHUP), 130, id="terminal-lost"),
+        pytest.param(interrupt(signal.SIGHUP), 130, id="terminal-lost", marks=pytest.mark.slow),
         pytest.param(lose, 3, id="link-lost"),
     ],
 )
@@ -148,6 +151,7 @@ def test_an_interrupted_cutover_leaves_the_source_unchanged(
     assert source.config_get("min-replicas-to-write") == {"min-replicas-to-write": "0"}
 
 
+@pytest.mark.slow
 def test_a_source_lost_during_the_cutover_is_reported(
     start: Any, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -203,6 +207,7 @@ def test_reopening_copies_nothing(target: Any) -> None:
         assert "connection refused" in target("import", "127.0.0.1:1", "--reopen", option, status=3)
 
 
+@pytest.mark.guarantee
 def test_a_reopened_source_stays_open_after_a_crash(target: Any) -> None:
     with Node(config={"repl-diskless-sync-delay": 0}) as source:
         target("import", source.address, "--cutover", "--yes")
@@ -213,6 +218,8 @@ def test_a_reopened_source_stays_open_after_a_crash(target: Any) -> None:
         source.call("SET", "a", 1)
 
 
+@pytest.mark.cache_mode
+@pytest.mark.slow
 def test_reopening_saves_no_appendonly_without_an_aof(target: Any) -> None:
     with Node(config={"repl-diskless-sync-delay": 0}) as source:
         source.call("SET", "large", secrets.token_hex(500_000))
@@ -225,6 +232,7 @@ def test_reopening_saves_no_appendonly_without_an_aof(target: Any) -> None:
         source.kill()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["pause", "refuse"])
 def test_a_failed_cutover_does_not_undo_another(
     step: str, start: Any, target: Any, monkeypatch: pytest.MonkeyPatch
@@ -245,6 +253,7 @@ def test_a_failed_cutover_does_not_undo_another(
     assert "still accepts writes" not in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["INCR", "GET"])
 def test_a_transaction_across_shards_does_not_hold_up_the_pause(
     first: str, target: Any, monkeypatch: pytest.MonkeyPatch

@@ -25,6 +25,7 @@ def node(target: Any) -> Iterator[Redis]:
         client.config_set("maxmemory", 0, "maxmemory-policy", "noeviction")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "why"),
     [
@@ -60,6 +61,7 @@ def test_users(target: Any, node: Redis, start: Any) -> None:
     assert "ACL users were not checked" in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
 def test_memory(target: Any, node: Redis, start: Any, policy: str) -> None:
     source = start("shoal")

@@ -11,6 +11,7 @@ from ctl.importing.execute.live import SyncSession
 from gossip.slots import key_slot
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
 from programs import program
+from seeded import slow_after
 from shoal import testing
 from waiting import wait_until
 from wire import packed
@@ -57,6 +58,7 @@ def file_of(folder: Path, *lines: str) -> Path:
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", [None, "valkey-9/valkey-server", "redis-8/redis-server"])
 def test_a_key_that_looks_expired_may_be_renewed(server: str | None) -> None:
     """The source's own import mode stands in for a renewal that is still on its way."""
@@ -75,6 +77,7 @@ def test_a_key_that_looks_expired_may_be_renewed(server: str | None) -> None:
         assert b"yes" not in target.nodes[0].call("CONFIG", "GET", "import-mode")
 
 
+@pytest.mark.slow
 def test_a_file_gives_the_same_data_each_time(target: Side, tmp_path: Path) -> None:
     lines = (
         "",
@@ -92,13 +95,14 @@ def test_a_file_gives_the_same_data_each_time(target: Side, tmp_path: Path) -> N
         assert [target.call("GET", key) for key in ("k", "balance")] == [b"v", b"100"]
 
 
-@pytest.mark.parametrize("options", [(), ("--replace",), ("--skip-existing",)])
+@pytest.mark.parametrize("options", slow_after(1, [(), ("--replace",), ("--skip-existing",)]))
 def test_a_file_deletes_nothing_in_the_cluster(options: tuple[str], target: Side, tmp_path: Path) -> None:
     target.call("SET", "moved", "new")
     imported(file_of(tmp_path, "FLUSHALL", "MSET moved old stayed 1", "DEL moved"), target, *options)
     assert [target.call("GET", key) for key in ("moved", "stayed")] == [b"new", b"1"]
 
 
+@pytest.mark.slow
 def test_commands_of_a_file_that_fail_are_named(target: Side, tmp_path: Path) -> None:
     done = imported(file_of(tmp_path, "SET k v", "LPUSH k v"), target, status=1)
     assert "WRONGTYPE" in done["skipped"]["LPUSH k"]
@@ -106,6 +110,7 @@ def test_commands_of_a_file_that_fail_are_named(target: Side, tmp_path: Path) ->
     assert "cannot be replayed: SET k: ERR syntax error" in refusal["error"]
 
 
+@pytest.mark.slow
 def test_a_file_is_replayed_with_the_defaults_of_the_cluster(target: Side, tmp_path: Path) -> None:
     run(target, "CONFIG SET bf-initial-size 777")
     imported(file_of(tmp_path, "BF.ADD filter a"), target)
@@ -113,6 +118,7 @@ def test_a_file_is_replayed_with_the_defaults_of_the_cluster(target: Side, tmp_p
     assert 777 in target.call("BF.INFO", "filter")
 
 
+@pytest.mark.slow
 def test_slots_that_a_node_gave_away_stay_deleted(target: Side, tmp_path: Path) -> None:
     slot = key_slot(b"a")
     imported(file_of(tmp_path, "SET a 1", "SET b 1", f"TRIMSLOTS RANGES 1 {slot} {slot}"), target)
@@ -205,6 +211,7 @@ def test_a_compaction_rule_across_slots_is_reported(source: Side, target: Side) 
     assert list(imported(source.address, target, status=1)["skipped"]) == ["compaction rule from 'a' to 'b'"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [(), ("--cutover",), ("--scan",)])
 def test_a_dry_run_names_what_the_run_leaves_out(way: tuple[str], source: Side, target: Side) -> None:
     run(source, "TS.CREATE a", "TS.CREATE b", "TS.CREATERULE a b AGGREGATION sum 10", "MSET own 1 new 1")
@@ -260,6 +267,7 @@ def test_users_come_along_on_request(source: Side, target: Side) -> None:
     assert "needs PSYNC" in imported(source.address, target, "--dry-run", *login, status=1)["error"]
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("key", ["a", "stray"])
 def test_a_cutover_verifies_first(
     key: str, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch

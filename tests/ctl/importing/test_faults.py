@@ -20,6 +20,7 @@ from ctl.importing.execute.verifier import SyncVerifier
 from ctl.verify.execute.comparison import Comparison
 from live_imports import SYNC_AT_ONCE, Import, Side, compare_sides, started
 from programs import program
+from seeded import slow_after
 from shoal import testing
 from waiting import wait_until
 from wire import packed
@@ -83,8 +84,9 @@ def stalled(running: Import) -> Iterator[None]:
 # --- a source that loses its data
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("way", [(), HOSTED], ids=["replica", "scan"])
-@pytest.mark.parametrize("flush", ["FLUSHALL", "FLUSHDB"])
+@pytest.mark.parametrize("flush", slow_after(1, ["FLUSHALL", "FLUSHDB"]))
 def test_a_flush_deletes_nothing(flush: str, way: tuple[str], source: Side, target: Side) -> None:
     run(source, "MSET a 1 count 1000")
     with Import(source.address, target, "--live", *way) as running:
@@ -99,6 +101,7 @@ def test_a_flush_deletes_nothing(flush: str, way: tuple[str], source: Side, targ
     assert keys_of(target) == {b"a", b"count"}
 
 
+@pytest.mark.guarantee
 @pytest.mark.parametrize("shards", [0, 2], ids=["single", "cluster"])
 def test_a_restart_without_data_deletes_nothing(shards: int, target: Side) -> None:
     """In the cluster, `a` and `b` are on different shards."""
@@ -121,6 +124,7 @@ def test_a_restart_without_data_deletes_nothing(shards: int, target: Side) -> No
     assert keys_of(target) >= {b"a", b"b", b"{a}new"}
 
 
+@pytest.mark.slow
 def test_old_keys_stay_until_the_new_ones_have_arrived(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,6 +173,7 @@ def idle_timeout(side: Side) -> Iterator[None]:
             node.server.call("CONFIG", "SET", "timeout", 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", [None, "valkey-9/valkey-server"])
 def test_a_planned_failover_of_a_server_needs_no_new_copy(server: str | None, target: Side) -> None:
     one, two = (testing.Node(config=SYNC_AT_ONCE, server=server and program(server)) for _ in range(2))
@@ -236,6 +241,7 @@ def assert_half_hour(side: Side, *keys: str) -> None:
     assert 1700 < side.call("HTTL", "hash", "FIELDS", 1, "f")[0] <= 1801
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [(), ("--scan",), ("--cutover",), ("--scan", "--cutover")], ids=str)
 @pytest.mark.parametrize("is_behind", [True, False], ids=["behind", "ahead"])
 def test_keys_keep_their_remaining_time(
@@ -294,6 +300,7 @@ def test_the_clock_of_ctl_may_be_set_meanwhile(
     assert_half_hour(target, "a")
 
 
+@pytest.mark.slow
 def test_the_clock_of_a_temporary_node_does_not_matter(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -359,6 +366,7 @@ def test_a_dry_run_refuses_an_unfit_cluster(
         second.call(*remedy.split())
 
 
+@pytest.mark.slow
 def test_a_dry_run_refuses_keys_that_the_user_may_not_write(source: Side, target: Side) -> None:
     run(source, "MSET app:1 1 other 1")
     run(target, "ACL SETUSER narrow on >secret ~app:* ~{shoal-ctl}* +@all")
@@ -389,6 +397,7 @@ def modes(side: Side) -> set[bytes]:
     return {node.call("CONFIG", "GET", "import-mode")[1] for node in side.nodes}
 
 
+@pytest.mark.slow
 def test_import_mode_ends_with_ctl_and_a_resume_restores_what_expired(source: Side, target: Side) -> None:
     run(source, "SET session 1 EX 1800")
     with Import(source.address, target, "--live") as killed:
@@ -401,6 +410,7 @@ def test_import_mode_ends_with_ctl_and_a_resume_restores_what_expired(source: Si
     compare_sides(source, target)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", [None, "valkey-9/valkey-server"])
 def test_users_are_saved_without_import_mode(server: str | None, source: Side) -> None:
     run(source, "ACL SETUSER app on nopass +get")
@@ -462,6 +472,7 @@ def test_notifications_are_followed_and_a_gap_is_scanned_again(source: Side, tar
     compare_sides(source, target)
 
 
+@pytest.mark.slow
 def test_missing_notifications_are_refused_or_made_up_for(source: Side, target: Side) -> None:
     run(source, "CONFIG SET notify-keyspace-events Eg", "MSET a 1 b 1")
     for options in (("--dry-run",), ()):
@@ -473,6 +484,7 @@ def test_missing_notifications_are_refused_or_made_up_for(source: Side, target: 
     compare_sides(source, target)
 
 
+@pytest.mark.guarantee
 def test_a_client_that_still_writes_fails_the_last_verification(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -488,6 +500,7 @@ def test_a_client_that_still_writes_fails_the_last_verification(
     assert "verified" in ctl(*command)
 
 
+@pytest.mark.slow
 def test_a_scan_removes_no_definition_that_it_cannot_replace(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -553,6 +566,7 @@ def test_a_flush_of_the_cluster_is_made_up_for(source: Side, target: Side) -> No
     compare_sides(source, target)
 
 
+@pytest.mark.slow
 def test_users_end_up_as_they_are_at_the_cutover(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -567,6 +581,7 @@ def test_users_end_up_as_they_are_at_the_cutover(
         assert node.call("ACL", "GETUSER", "both")
 
 
+@pytest.mark.slow
 def test_a_cutover_does_not_ignore_a_promoted_replica(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -587,6 +602,7 @@ def replica_of(source: Side) -> Iterator[Side]:
         yield replica
 
 
+@pytest.mark.slow
 def test_reopening_a_replica_reopens_its_primary(source: Side, target: Side) -> None:
     """The address in the cut-over's advice is a replica's after a failover."""
     with replica_of(source) as replica:
@@ -602,6 +618,7 @@ def test_a_replica_without_its_primary_is_named_as_stale(source: Side, target: S
         assert "no link to its primary" in ctl("verify", replica.address, "--addr", target.address)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rule", ["-exists", "-pexpiretime", "-function", "-ft._list", "-select", "resetkeys"]
 )
@@ -626,6 +643,7 @@ def test_a_late_write_does_not_revive_an_expired_key(source: Side, target: Side)
     compare_sides(source, target)
 
 
+@pytest.mark.slow
 def test_import_mode_of_valkey_ends_with_ctl(source: Side) -> None:
     cluster = testing.Cluster(shards=1, replicas=0, server=program("valkey-9/valkey-server"))
     with started(cluster) as target:
@@ -635,6 +653,7 @@ def test_import_mode_of_valkey_ends_with_ctl(source: Side) -> None:
         wait_until(lambda: modes(target) == {b"no"})
 
 
+@pytest.mark.slow
 def test_a_killed_import_ends_only_its_own_mode_on_valkey(source: Side) -> None:
     cluster = testing.Cluster(shards=2, replicas=0, server=program("valkey-9/valkey-server"))
     with started(cluster) as target:
@@ -681,6 +700,7 @@ def test_verify_notices_a_restart_during_its_scan(
 # --- failovers by sentinels, which demote the old primary seconds after the promotion
 
 
+@pytest.mark.slow
 def test_messages_that_the_new_primary_lacks_need_no_new_copy(target: Side) -> None:
     with (
         started(testing.Node(config=SYNC_AT_ONCE)) as old,
@@ -698,6 +718,7 @@ def test_messages_that_the_new_primary_lacks_need_no_new_copy(target: Side) -> N
         compare_sides(new, target)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_recopying", [False, True])
 def test_writes_that_a_demoted_primary_discards_stop_the_import(
     is_recopying: bool, target: Side, ctl: Any
@@ -741,6 +762,7 @@ def test_a_live_import_does_not_end_well_between_promotion_and_demotion(source: 
             assert "has become a primary" in running.result(1)["error"]
 
 
+@pytest.mark.slow
 def test_keys_of_an_abandoned_move_do_not_replace_the_owners(target: Side) -> None:
     cluster = testing.Cluster(shards=2, replicas=0, config=SYNC_AT_ONCE, server=program("redis-server"))
     with started(cluster) as source:

@@ -11,11 +11,12 @@ from redis import Redis
 from redis.cluster import RedisCluster
 
 from connections import shut_down
+from seeded import slow_after
 from waiting import wait_until
 
 pytestmark = pytest.mark.costly
 
-SERVERS = ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server", "shoal"]
+SERVERS = ["shoal", "redis-8/redis-server", "valkey-9/valkey-server", "redis-server"]
 
 
 def rewrite(source: Any) -> None:
@@ -67,8 +68,8 @@ def written(start: Callable[..., Any]) -> Callable[..., Any]:
     return make
 
 
-@pytest.mark.parametrize("name", SERVERS)
-@pytest.mark.parametrize("named", ["folder", "manifest"])
+@pytest.mark.parametrize("name", slow_after(2, SERVERS))
+@pytest.mark.parametrize("named", slow_after(1, ["folder", "manifest"]))
 def test_an_append_only_file_is_imported_completely(name: str, named: str, written: Any, target: Any) -> None:
     source = written(name)
     folder = source.directory / "appendonlydir"
@@ -97,6 +98,7 @@ def test_a_directory_without_an_aof_gives_a_hint(written: Any, target: Any, tmp_
     assert "has 2 manifests" in target("import", str(directory / "appendonlydir"), status=2)
 
 
+@pytest.mark.slow
 def test_keys_written_before_a_flush_are_skipped(written: Any, target: Any) -> None:
     source = written()
     source.flushall()
@@ -111,6 +113,7 @@ def test_keys_written_before_a_flush_are_skipped(written: Any, target: Any) -> N
     assert in_cluster(target) == {b"after": b"1"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "tail",
     [
@@ -137,6 +140,7 @@ def test_a_truncated_aof_is_imported_up_to_its_last_complete_command(
     assert in_cluster(target) == before
 
 
+@pytest.mark.slow
 def test_unusable_files_are_reported_before_anything_is_written(
     written: Any, target: Any, tmp_path: Path
 ) -> None:
@@ -169,6 +173,7 @@ def test_unusable_files_are_reported_before_anything_is_written(
     assert f"gunzip {packed}" in target("import", str(packed), "--yes", status=1)
 
 
+@pytest.mark.slow
 def test_databases_in_an_append_only_file_are_chosen(written: Any, target: Any) -> None:
     source = written()
     with Redis(port=source.port, db=3) as three:

@@ -41,6 +41,7 @@ def source(start: Any) -> Any:
     return source
 
 
+@pytest.mark.slow
 def test_a_file_of_redis_brings_its_indexes(target: Any, call: Caller) -> None:
     assert "2 search indexes created" in target("import", str(RECORDINGS / "search.rdb"), "--yes")
     assert call("FT.SEARCH", "shop", "boiler", "NOCONTENT") == [1, b"p:1"]
@@ -53,11 +54,13 @@ def test_a_file_of_redis_brings_its_indexes(target: Any, call: Caller) -> None:
     assert [each["name"] for each in report["differences"]] == ["shop", "words"]
 
 
+@pytest.mark.slow
 def test_a_cutover_accepts_the_clusters_own_words(target: Any, call: Caller, source: Any) -> None:
     call("FT.DICTADD", "words", "kettle")
     assert target.json("import", source.address, "--cutover", "--yes")["verified"]
 
 
+@pytest.mark.slow
 def test_an_alias_that_is_taken_is_reported(target: Any, call: Caller, source: Any) -> None:
     call("FT.CREATE", "own", "SCHEMA", "t", "TEXT")
     call("FT.ALIASADD", "alias", "own")
@@ -69,6 +72,7 @@ def test_an_alias_that_is_taken_is_reported(target: Any, call: Caller, source: A
     check(call)
 
 
+@pytest.mark.slow
 def test_a_definition_that_stays_different_is_copied_only_twice(
     target: Any, call: Caller, start: Any
 ) -> None:
@@ -119,6 +123,7 @@ def test_the_forms_in_which_definitions_are_propagated(target: Any, call: Caller
     assert call("FT.SEARCH", "a", "word", "NOCONTENT") == [1, b"k"]
 
 
+@pytest.mark.slow
 def test_the_aof_of_a_cluster_node_brings_its_indexes(target: Any, call: Caller) -> None:
     with Cluster(shards=1, replicas=0) as cluster:
         [source] = cluster.nodes
@@ -131,6 +136,7 @@ def test_the_aof_of_a_cluster_node_brings_its_indexes(target: Any, call: Caller)
     check(call)
 
 
+@pytest.mark.slow
 def test_a_restore_brings_back_an_index_that_was_dropped(
     target: Any, call: Caller, source: Any, tmp_path: Path
 ) -> None:
@@ -143,6 +149,7 @@ def test_a_restore_brings_back_an_index_that_was_dropped(
     check(call)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("TEMPORARY", 9999)], ids=["replaced", "refused"])
 def test_replacing_an_index_leaves_its_aliases_working(
     target: Any, call: Caller, start: Any, options: tuple[object, ...]
@@ -156,6 +163,7 @@ def test_replacing_an_index_leaves_its_aliases_working(
     assert call("FT._NAMES")[0] == [[b"own", b"notes"]]
 
 
+@pytest.mark.slow
 def test_a_dry_run_knows_that_a_temporary_index_stops_a_cutover(target: Any, start: Any) -> None:
     source = start("shoal")
     source.execute_command("FT.CREATE", "notes", "TEMPORARY", 9999, "SCHEMA", "t", "TEXT")
@@ -163,6 +171,7 @@ def test_a_dry_run_knows_that_a_temporary_index_stops_a_cutover(target: Any, sta
     assert "TEMPORARY" in target("import", source.address, "--cutover", "--dry-run", status=1)
 
 
+@pytest.mark.slow
 def test_an_existing_index_must_be_the_sources(target: Any, call: Caller, start: Any) -> None:
     source = start("shoal")
     for line in ("FT.CREATE notes SCHEMA t TEXT", "FT.ALIASADD alias notes", "FT.SYNUPDATE notes 1 a1 b1"):
@@ -177,6 +186,7 @@ def test_an_existing_index_must_be_the_sources(target: Any, call: Caller, start:
     target("verify", source.address)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["--yes", "--dry-run", "--scan --yes"])
 @pytest.mark.parametrize("field", ["TEXT NOSTEM", "TEXT"])
 def test_an_existing_index_has_no_other_options_or_synonyms(
@@ -193,6 +203,7 @@ def test_an_existing_index_has_no_other_options_or_synonyms(
         target("import", source.address, *options.split())
 
 
+@pytest.mark.slow
 def test_an_alias_is_not_taken_for_the_index_of_its_name(target: Any, call: Caller, tmp_path: Path) -> None:
     call("FT.CREATE", "notes", "SCHEMA", "t", "TEXT")
     target("backup", backup := str(tmp_path / "b"))
@@ -207,6 +218,7 @@ def test_an_alias_is_not_taken_for_the_index_of_its_name(target: Any, call: Call
         assert "an alias of that name" in target("restore", backup, option, status=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["FT.ALIASADD alias notes", "FT.DICTADD words one"])
 def test_a_scan_reports_aliases_and_dictionaries(line: str, target: Any, call: Caller, start: Any) -> None:
     source = start("shoal", "--notify-keyspace-events", "EA")

@@ -32,6 +32,7 @@ def code_in(target: Any) -> list[list[Any]]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [[], ["--scan"]])
 def test_existing_functions_do_not_count_as_keys(way: list[str], start: Any, target: Any) -> None:
     source = start("valkey-9/valkey-server")
@@ -90,6 +91,7 @@ def test_a_write_to_another_database_stops_a_live_import(start: Any, target: Any
     assert "--db N" in said
 
 
+@pytest.mark.slow
 def test_other_databases_are_counted_when_one_was_chosen(
     start: Any, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -80,6 +80,7 @@ def test_a_name_that_the_import_has_deleted_is_free(source: Side, target: Side) 
     assert [target.call("GET", key) for key in (*own, "back")] == [b"own", b"own", b"own", None]
 
 
+@pytest.mark.slow
 def test_a_deletion_that_the_cluster_loses_is_repeated(source: Side, target: Side, tmp_path: Path) -> None:
     setup = testing.Cluster(shards=1, replicas=0, config={"appendonly": "no"})
     run(source, "SET own theirs")
@@ -106,6 +107,7 @@ def test_a_deletion_that_the_cluster_loses_is_repeated(source: Side, target: Sid
     assert values(target) == [b"1", None]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deleted_by", ["cutover", "flush"])
 def test_a_restart_revives_no_key_of_a_rehearsal(deleted_by: str, source: Side, target: Side) -> None:
     setup = testing.Cluster(shards=1, replicas=0, config={"appendonly": "no", "save": ""})
@@ -145,6 +147,7 @@ def test_the_journal_does_not_grow_with_deleted_keys(
     assert b"count" in journal.read_bytes()
 
 
+@pytest.mark.slow
 def test_a_resume_ends_the_import_mode_of_an_earlier_version(
     source: Side, target: Side, tmp_path: Path
 ) -> None:
@@ -156,6 +159,7 @@ def test_a_resume_ends_the_import_mode_of_an_earlier_version(
     assert target.nodes[0].call("CONFIG", "GET", "import-mode")[1] == b"no"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hidden_by", ["restart", "resetstat", "empty primary"])
 def test_a_loss_that_no_counter_shows_changes_nothing(hidden_by: str, source: Side, target: Side) -> None:
     rehearse(source, target)
@@ -186,6 +190,7 @@ def test_a_scan_notices_a_hidden_flush(source: Side, target: Side) -> None:
         running.result(1)
 
 
+@pytest.mark.slow
 def test_a_restart_that_leaves_nothing_over_needs_no_decision(source: Side, target: Side) -> None:
     rehearse(source, target)
     source.setup.restart()
@@ -200,6 +205,7 @@ def test_the_plan_warns_of_a_source_that_may_have_older_values(source: Side, tar
     assert "older values" in str(imported(source, target, *CUTOVER, "--leftovers", "keep", "--dry-run"))
 
 
+@pytest.mark.slow
 def test_a_promoted_replica_that_lagged_is_not_followed(source: Side, target: Side) -> None:
     with started(testing.Node(config=SYNC_AT_ONCE)) as replica:
         replica.nodes[0].call("REPLICAOF", *source.nodes[0].address)
@@ -243,6 +249,7 @@ def test_a_second_cutover_revives_no_key(source: Side, target: Side) -> None:
     assert imported(source, target, "--cutover")["verified"]
 
 
+@pytest.mark.slow
 def test_a_user_that_was_deleted_since_a_rehearsal_is_deleted(source: Side, target: Side) -> None:
     run(source, "ACL SETUSER app on nopass")
     rehearse(source, target, "--users")
@@ -278,6 +285,7 @@ def define(side: Side) -> None:
     run(side, "FT.DICTADD words gone kept")
 
 
+@pytest.mark.slow
 def test_definitions_can_be_leftovers(source: Side, target: Side, ctl: Any) -> None:
     define(source)
     rehearse(source, target)
@@ -300,6 +308,7 @@ def test_a_new_copy_keeps_the_clusters_own_alias(source: Side, target: Side) -> 
     assert [b"own", b"kept"] in target.nodes[0].call("FT._NAMES")[0]
 
 
+@pytest.mark.slow
 def test_a_refused_removal_is_reported_and_remembered(source: Side, target: Side, ctl: Any) -> None:
     define(source)
     rehearse(source, target)
@@ -311,6 +320,7 @@ def test_a_refused_removal_is_reported_and_remembered(source: Side, target: Side
     ctl("verify", source.address, "--addr", target.address)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["scan", "cluster"])
 def test_deletions_that_are_not_streamed_are_followed(way: str, source: Side, target: Side, ctl: Any) -> None:
     with ExitStack() as stack:
@@ -326,6 +336,7 @@ def test_deletions_that_are_not_streamed_are_followed(way: str, source: Side, ta
         ctl("verify", source.address, "--addr", target.address)
 
 
+@pytest.mark.slow
 def test_an_index_that_was_not_streamed_is_reported(target: Side) -> None:
     with (
         started(testing.Cluster(shards=1, replicas=0)) as source,
@@ -342,6 +353,7 @@ def load(side: Side, header: str, function: str) -> None:
     side.nodes[0].call("FUNCTION", "LOAD", "REPLACE", code)
 
 
+@pytest.mark.slow
 def test_a_new_copy_moves_functions_between_libraries(source: Side, target: Side, ctl: Any) -> None:
     load(source, "name=a", "f")
     load(source, "name=b", "g")
@@ -352,6 +364,7 @@ def test_a_new_copy_moves_functions_between_libraries(source: Side, target: Side
     ctl("verify", source.address, "--addr", target.address)
 
 
+@pytest.mark.slow
 def test_a_library_that_differs_between_shards_is_reported(target: Side, ctl: Any) -> None:
     with started(testing.Cluster(shards=2, replicas=0)) as source:
         for node, function in zip(source.nodes, "fg", strict=True):
@@ -364,6 +377,7 @@ def test_a_library_that_differs_between_shards_is_reported(target: Side, ctl: An
             assert "definition differs" in ctl("verify", source.address, "--addr", target.address, status=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("header", ["NAME=lib", 'name="lib"'])
 def test_a_library_is_deleted_however_its_name_is_written(header: str, source: Side, target: Side) -> None:
     load(source, header, "f")
@@ -374,6 +388,7 @@ def test_a_library_is_deleted_however_its_name_is_written(header: str, source: S
     assert not target.nodes[0].call("FUNCTION", "LIST")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lines", [["FT.ALIASUPDATE own kept"], ["FT.ALIASADD own kept", "FT.ALIASDEL own"]])
 def test_the_stream_leaves_the_clusters_own_alias_alone(lines: list[str], source: Side, target: Side) -> None:
     define(source)
@@ -386,6 +401,7 @@ def test_the_stream_leaves_the_clusters_own_alias_alone(lines: list[str], source
     assert [b"own", b"mine"] in target.nodes[0].call("FT._NAMES")[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("options", "name"), [("", "alias"), ("TEMPORARY 9999", "i")])
 def test_a_dropped_index_can_return(options: str, name: str, source: Side, target: Side, ctl: Any) -> None:
     run(source, f"FT.CREATE i {options} SCHEMA t TEXT", "FT.ALIASADD alias i")
@@ -418,6 +434,7 @@ def test_a_drop_by_alias_spares_the_clusters_own_index(source: Side, target: Sid
     assert target.nodes[0].call("FT._LIST") == [b"gone", b"mine"]
 
 
+@pytest.mark.slow
 def test_a_library_that_only_one_shard_deletes_is_reported(target: Side) -> None:
     cluster = testing.Cluster(shards=2, replicas=0, config=SYNC_AT_ONCE, server=program("redis-server"))
     with started(cluster) as source:
@@ -430,6 +447,7 @@ def test_a_library_that_only_one_shard_deletes_is_reported(target: Side) -> None
             assert "library 'lib': missing" in running.result(1)["error"]
 
 
+@pytest.mark.slow
 def test_a_slot_move_at_the_source_deletes_no_imported_key(target: Side) -> None:
     config, slot = {**SYNC_AT_ONCE, "cluster-node-timeout": 60_000}, key_slot(b"a")
     cluster = testing.Cluster(shards=2, replicas=0, config=config, server=program("redis-server"))

@@ -107,6 +107,7 @@ def flush_unseen(primary: Side, replica: Side) -> None:
     write(primary, replica, "gap", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 @pytest.mark.parametrize(("is_flushed", "is_busy"), [(True, False), (True, True), (False, True)])
 def test_a_scan_notices_a_flush_in_a_full_sync(
@@ -215,6 +216,7 @@ def test_leftovers_are_saved_before_they_are_removed(
     assert target.call("GET", "a") == b"1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["--live", "--cutover"])
 def test_a_vector_that_redis_replaces_without_propagation_arrives(
     mode: str, small_redis: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
@@ -255,6 +257,7 @@ def test_a_key_that_keeps_changing_hides_no_flush_from_a_live_import(
     assert "not verified" in ctl("import", source.address, *options, status=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("filters", "status", "text"),
     [((), 1, "VADD"), (("--db", "0"), 1, "'v'"), (("--match", "v"), 1, "'v'"), (("--match", "a"), 0, "")],
@@ -295,6 +298,7 @@ def test_an_own_key_hides_no_key_that_the_source_gets_without_a_notification(
     assert target.call("TYPE", "v") == b"vectorset"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("key", "status"), [("imported", 1), ("new", 0)])
 def test_a_cutover_beside_own_keys_looks_for_extra_imported_ones(
     key: str, status: int, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
@@ -310,6 +314,7 @@ def test_a_cutover_beside_own_keys_looks_for_extra_imported_ones(
     assert ("'imported': not in the source" if status else "verified") in " ".join(said.split())
 
 
+@pytest.mark.slow
 def test_a_nearly_full_source_evicts_nothing_for_stale_keys_and_its_evictions_are_reported(
     target: Side,
 ) -> None:
@@ -328,6 +333,7 @@ def test_a_nearly_full_source_evicts_nothing_for_stale_keys_and_its_evictions_ar
             assert "The source evicted" in str(job.stop())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["--live", "--cutover"])
 def test_the_last_check_finds_a_cluster_above_a_new_limit(
     mode: str, source: Side, ctl: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -14,12 +14,14 @@ from every_type import FAR_MS
 from node.persistence import check_rdb
 from programs import program
 from rdb_files import of_keydb
+from seeded import slow_after
 from shoal.testing import Cluster
 from waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cli", ["redis-cli", "valkey-9/valkey-cli"])
 def test_a_snapshot_from_standard_output_is_imported(
     cli: str, start: Any, target: Any, tmp_path: Path
@@ -35,6 +37,7 @@ def test_a_snapshot_from_standard_output_is_imported(
     assert "is damaged" in target("import", str(path), "--dry-run", status=1)
 
 
+@pytest.mark.slow
 def test_a_file_of_keydb_is_imported_and_its_ttls_of_members_are_reported(
     target: Any, tmp_path: Path
 ) -> None:
@@ -60,7 +63,9 @@ def test_a_node_loads_a_file_of_keydb_and_warns(start: Any, tmp_path: Path) -> N
     assert "[info] 1 member with a TTL of KeyDB, which a node ignores" in lines
 
 
-@pytest.mark.parametrize("server", ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server"])
+@pytest.mark.parametrize(
+    "server", slow_after(1, ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server"])
+)
 def test_the_manual_moves_every_database_back_to_one_server(
     ctl: Any, start: Any, free_run: Callable[[int], int], tmp_path: Path, server: str
 ) -> None:

@@ -103,6 +103,7 @@ def race(sides: tuple[Side, Side], ctl: Any, tmp_path: Path, monkeypatch: pytest
     return Race(*sides, ctl, monkeypatch)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["LPOP", "DEL"])
 def test_a_key_that_is_created_after_its_removal_is_kept(command: str, race: Race) -> None:
     run(race.source, "RPUSH k a")
@@ -111,6 +112,7 @@ def test_a_key_that_is_created_after_its_removal_is_kept(command: str, race: Rac
     assert race.target.call("GET", "k") == b"own"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["multi", "exec", "dump"])
 def test_a_denied_command_loses_no_write(command: str, race: Race) -> None:
     run(race.target, f"ACL SETUSER default -{command}")
@@ -128,6 +130,7 @@ async def lose_reply() -> None:
     raise LinkError("the cluster", "connection reset")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arrives", [False, True], ids=["lost request", "lost reply"])
 def test_a_broken_connection_only_starts_over(arrives: bool, race: Race) -> None:
     race.before_reply(lose_reply, arrives=arrives)

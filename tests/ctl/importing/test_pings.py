@@ -13,7 +13,7 @@ from ctl.snapshot import Address
 from shoal.testing import Cluster
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_concurrent_pings_do_not_look_like_reset_statistics() -> None:
     async def flushed_node(node: Any) -> Address | None:
         async with Fleet(Credentials()) as fleet:

@@ -23,6 +23,7 @@ def test_templates_series_and_indexes_arrive(target: Any, tmp_path: Path) -> Non
         assert client.execute_command("TS.QUERYINDEX", "room=hall")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("data", "named"),
     [

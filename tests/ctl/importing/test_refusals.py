@@ -50,6 +50,7 @@ def deny(side: Side, command: str) -> None:
     run(side, f"ACL SETUSER limited reset on >secret ~* &* +@all -{command}")
 
 
+@pytest.mark.slow
 def test_a_denied_query_hides_no_phonetic_field(source: Side, target: Side, ctl: Any) -> None:
     run(source, "FT.CREATE i SCHEMA t TEXT PHONETIC dm:en")
     run(target, "FT.CREATE i SCHEMA t TEXT")
@@ -68,6 +69,7 @@ def test_a_disabled_command_hides_no_index(command: str, start: Any, target: Sid
     assert f"refused {command}" in ctl("verify", server.address, "--addr", target.address, status=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["shoal", "redis-8/redis-server"])
 @pytest.mark.parametrize("verb", [("verify",), ("import", "--scan", "--yes")], ids=["verify", "scan"])
 def test_a_disabled_command_hides_no_library(
@@ -171,6 +173,7 @@ def promote(replica: Side, source: Side) -> None:
     wait_until(lambda: f"port={replica.nodes[0].address[1]}," not in str(source.nodes[0].info("replication")))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_promoted", [False, True])
 def test_a_replica_that_cannot_be_asked_must_be_attached(
     is_promoted: bool, source: Side, replica: Side, target: Side
@@ -219,6 +222,7 @@ def test_a_library_stays_if_its_new_copy_is_refused(source: Side, target: Side) 
     assert target.nodes[0].call("FUNCTION", "LIST")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--dry-run", "--yes"])
 @pytest.mark.parametrize("command", ["ft.create", "ft.dropindex", "ft.aliasadd"])
 def test_a_denied_definition_fails_and_leaves_no_trial_index(

@@ -22,6 +22,7 @@ def _state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
 
 
+@pytest.mark.slow
 def test_every_mode_works_with_tls_and_durable_writes(
     ctl: Any, certificates: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -51,6 +52,7 @@ def test_every_mode_works_with_tls_and_durable_writes(
         assert source.call("INCR", "{a}1") == 5
 
 
+@pytest.mark.guarantee
 def test_an_import_does_not_confirm_the_writes_of_a_durable_source() -> None:
     """It cannot take over, so a failover would lose them."""
     one, two = testing.Cluster(shards=1, replicas=1, config=DURABLE), testing.Cluster(shards=1, replicas=0)

@@ -51,6 +51,7 @@ def test_the_hint_for_an_open_slot_names_the_source(source: Side, target: Side) 
         assert f"`ctl cluster resume --addr {source.address}`" in running.result(1)["hint"]
 
 
+@pytest.mark.slow
 def test_an_abandoned_move_deletes_no_imported_key(source: Side, target: Side) -> None:
     owner, other = source.owner("a"), source.owner("b")
     with Import(source.address, target, "--live") as running:
@@ -65,6 +66,7 @@ def test_an_abandoned_move_deletes_no_imported_key(source: Side, target: Side) -
         stops_with_the_key(running, target)
 
 
+@pytest.mark.slow
 def test_moving_all_slots_of_a_shard_is_no_failover(source: Side, target: Side) -> None:
     cluster = source.setup
     old, new = (cluster.start_node(server=program("redis-server")) for _ in range(2))
@@ -79,6 +81,7 @@ def test_moving_all_slots_of_a_shard_is_no_failover(source: Side, target: Side) 
         stops_with_the_key(running, target)
 
 
+@pytest.mark.slow
 def test_a_new_slot_hides_none_that_has_returned_empty(source: Side, target: Side) -> None:
     def hand_over_early(key: bytes, old: Any, new: Any) -> None:
         set_slot(new, key_slot(key), "IMPORTING", old)

@@ -72,6 +72,7 @@ def _client(provider: Path) -> list[str]:
     return [f"--source-{option}={provider}/client.pem" for option in ("cert", "key")]
 
 
+@pytest.mark.slow
 def test_a_source_with_a_public_authority(
     ctl: Any, source: Node, private: Cluster, into: list[str], provider: Path
 ) -> None:
@@ -130,6 +131,7 @@ def test_a_failure_names_the_side_and_the_option(
         assert hint in ctl(verb, source.address, *into, *options, status=3), options
 
 
+@pytest.mark.slow
 def test_a_source_cluster_whose_certificates_lack_its_addresses(
     ctl: Any, into: list[str], provider: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

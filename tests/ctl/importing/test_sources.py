@@ -53,6 +53,7 @@ def before_cutover(monkeypatch: pytest.MonkeyPatch, action: Any) -> None:
     monkeypatch.setattr(live.SyncSession, "cut_over", later)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scripts", ["wrote earlier", "read", "write"])
 def test_no_cutover_while_scripts_would_still_write(
     scripts: str, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
@@ -124,6 +125,7 @@ def test_a_snapshot_that_does_not_fit_on_the_disk(
     assert "TMPDIR" in ctl("import", source.address, "--addr", target.address, "--cutover", "--yes", status=1)
 
 
+@pytest.mark.slow
 def test_only_the_owner_of_a_slot_speaks_for_its_keys(target: Side) -> None:
     config = {**SYNC_AT_ONCE, "notify-keyspace-events": "EA", "cluster-node-timeout": 15_000}
     cluster = testing.Cluster(shards=2, replicas=0, config=config, server=program("redis-server"))
@@ -142,6 +144,7 @@ def test_only_the_owner_of_a_slot_speaks_for_its_keys(target: Side) -> None:
         assert result["foreign"] == 1
 
 
+@pytest.mark.slow
 def test_valkey_search_describes_one_shard(target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     ask = ServerReader.ask
 
@@ -185,6 +188,7 @@ def test_a_proxy_port_alone_is_not_followed(target: Side, ctl: Any, monkeypatch:
         assert "is a proxy port" in ctl(*command, "--live", status=1), "0.10 does not name its node"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("verb", "module", "step"),
     [(("import", "--scan", "--yes"), run, "read_servers"), (("verify",), ServerReader, "scan")],
@@ -310,6 +314,7 @@ def test_a_pipe_file_gives_what_a_client_gets(start: Any, target: Side, ctl: Any
         ctl("verify", original, "--addr", target.address)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "first", "expiry"),
     [

@@ -45,6 +45,7 @@ def target(sides: tuple[Side, Side], tmp_path: Path, monkeypatch: pytest.MonkeyP
     return sides[1]
 
 
+@pytest.mark.slow
 def test_a_user_of_one_node_is_not_replaced(source: Side, target: Side, ctl: Any) -> None:
     node = target.owner("a")
     source.nodes[0].call("ACL", "SETUSER", "sync", "on", ">theirs")
@@ -57,6 +58,7 @@ def test_a_user_of_one_node_is_not_replaced(source: Side, target: Side, ctl: Any
     assert node.call("ACL", "LIST") == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_live", [False, True])
 def test_users_follow_their_databases(is_live: bool, start: Any, target: Side, ctl: Any) -> None:
     server, options = start("valkey-9/valkey-server"), ("--users", "--db", "0:1", "--db", "1:0")
@@ -84,6 +86,7 @@ def test_users_follow_their_databases(is_live: bool, start: Any, target: Side, c
             read(user, db)
 
 
+@pytest.mark.slow
 def test_a_flush_of_a_selected_database_is_made_up_for(source: Side, target: Side) -> None:
     source.call("SET", "{mark}a", 1)
     with Import(source.address, target, "--live", "--db", "0") as running:
@@ -142,6 +145,7 @@ def test_relative_ttls_in_a_file_use_the_time_of_the_cluster(target: Side, ctl: 
     assert 1500 < target.call("TTL", "a") <= 1801
 
 
+@pytest.mark.slow
 def test_import_mode_ends_although_its_reply_was_lost(
     start: Any, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -185,6 +189,7 @@ def after(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, event: Any) -
     monkeypatch.setattr(owner, name, followed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["server", "file", "scanned source", "other database"])
 def test_a_flush_during_a_single_copy_is_reported(
     way: str, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
@@ -200,6 +205,7 @@ def test_a_flush_during_a_single_copy_is_reported(
     assert "FLUSHDB" in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["import", "verify"])
 @pytest.mark.parametrize("way", ["server", "file", "scanned source"])
 @pytest.mark.parametrize("db", [0, 1])
@@ -237,6 +243,7 @@ def test_reset_statistics_hide_no_flush(
     assert ("'a'" in said) == is_flushed
 
 
+@pytest.mark.slow
 def test_reset_statistics_hide_no_flush_from_a_cutover(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -247,6 +254,7 @@ def test_reset_statistics_hide_no_flush_from_a_cutover(
     assert target.call("GET", "a") == b"1"
 
 
+@pytest.mark.slow
 def test_a_cutover_verifies_a_key_that_keeps_changing_however_long_it_takes(
     source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -291,6 +299,7 @@ def test_a_flush_during_each_comparison_proves_nothing(
     assert "FLUSHDB" in ctl("verify", source.address, "--addr", target.address, "--db", "0", status=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flushes", [1, 3])
 def test_a_flush_after_the_comparison_of_a_key_is_no_cutover(
     flushes: int, source: Side, target: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch
@@ -318,6 +327,7 @@ def test_a_key_that_a_client_creates_during_the_load_is_its_own(
     assert target.call("GET", "a") == (b"theirs" if replaces else b"ours")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["server", "file"])
 def test_keys_that_a_restart_loses_during_a_verification_are_not_equal(
     way: str, source: Side, ctl: Any, monkeypatch: pytest.MonkeyPatch

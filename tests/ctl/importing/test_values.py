@@ -63,6 +63,7 @@ def test_every_value_is_imported_from_the_newest_server(
     assert in_cluster(target) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [REDIS, VALKEY])
 def test_every_value_is_imported_into_the_newest_server(name: str, start: Any, others: Any) -> None:
     """And from there into a backup, and back."""
@@ -79,6 +80,7 @@ def test_every_value_is_imported_into_the_newest_server(name: str, start: Any, o
     assert in_cluster(cluster) == expected
 
 
+@pytest.mark.slow
 def test_backups_restore_across_servers(start: Any, others: Any, target: Any) -> None:
     source = start("shoal")
     fill(source)
@@ -116,6 +118,7 @@ def test_a_dry_run_lists_what_cannot_be_imported(start: Any, target: Any, others
         assert sorted(client.scan_iter()) == [b"h", b"k", b"more vectors", b"my array", b"vectors"]
 
 
+@pytest.mark.slow
 def test_values_of_modules_are_imported_backed_up_and_restored(
     target: Any, others: Any, tmp_path: Path
 ) -> None:

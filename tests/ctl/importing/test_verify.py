@@ -20,6 +20,7 @@ from ctl.verify.execute import comparison, reading, side
 from ctl.verify.execute.run import VerifyOptions, comparing
 from every_type import FAR_MS, fill
 from rdb_files import alternating_databases
+from seeded import slow_after
 from shoal.testing import Cluster, Node, Server
 from waiting import wait_until
 
@@ -114,7 +115,7 @@ def planted(column: int) -> str:
     return ";".join(row[column].replace("@", key) for key, row in PLANTED.items())
 
 
-@pytest.mark.parametrize("kind", ["server", "rdb", "aof", "backup"])
+@pytest.mark.parametrize("kind", slow_after(1, ["server", "rdb", "aof", "backup"]))
 def test_a_difference_in_each_type_is_found(
     ctl: Any, verify: Verify, start: Any, cluster: Cluster, tmp_path: Path, kind: str
 ) -> None:
@@ -134,6 +135,7 @@ def test_a_difference_in_each_type_is_found(
     assert found(verify, name) == {key: row[2] for key, row in PLANTED.items()} | others
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("peer", ["redis-server", "redis-8/redis-server", "valkey-9/valkey-server"])
 def test_the_same_commands_give_equal_data_on_other_servers(
     verify: Verify, start: Any, cluster: Cluster, peer: str
@@ -153,6 +155,7 @@ def test_the_same_commands_give_equal_data_on_other_servers(
     assert found(verify, server.address) == {"stream": "groups"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["server", "rdb", "backup"])
 def test_aliases_synonyms_and_dictionaries_are_compared(
     ctl: Any, verify: Verify, source: Node, cluster: Cluster, tmp_path: Path, kind: str
@@ -183,6 +186,7 @@ def test_aliases_synonyms_and_dictionaries_are_compared(
     verify()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments", ["--rename-command FT._NAMES other", "--user default on nopass ~* +@all -ft._names"]
 )
@@ -198,6 +202,7 @@ def test_definitions_that_a_source_does_not_list_are_reported(
     assert json.loads(verify(server.address, "--json"))["not_compared"] == [text]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["server", "rdb", "backup"])
 def test_documents_stop_words_and_open_buckets_are_compared(
     ctl: Any, verify: Verify, source: Node, cluster: Cluster, tmp_path: Path, kind: str
@@ -321,6 +326,7 @@ def test_replicas_are_compared_under_writes(verify: Verify, cluster: Cluster) ->
         assert f"key 'hot' on {replica.address}: " in verify("--pause", "30", status=1)
 
 
+@pytest.mark.slow
 def test_a_transaction_across_shards_does_not_hold_up_the_pause(
     cluster: Cluster, ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -368,6 +374,7 @@ def job_for(cluster: Cluster) -> VerifyOptions:
     return VerifyOptions((Address.parse(cluster.nodes[0].address),), Credentials())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("surplus", [0, 1])
 async def test_a_key_that_keeps_changing_is_decided_once_writes_stop(
     source: Node, cluster: Cluster, surplus: int
@@ -390,6 +397,7 @@ async def test_a_key_that_keeps_changing_is_decided_once_writes_stop(
         assert (len(report.differences), report.undecided) == (surplus, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["reshard", "failover"])
 async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, change: str) -> None:
     with Cluster(shards=2, config={"cluster-node-timeout": 15_000}) as source:

@@ -14,6 +14,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 def test_compressed_strings_fit_again_only_where_they_are_compressed(ctl: Any, free_run, tmp_path) -> None:
     ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(free_run(2)))
     first, second = (Redis(port=node.port) for node in ctl.cluster.nodes)
@@ -65,6 +66,7 @@ def test_doctor_recommends_protecting_a_queue(ctl: Any, free_run, free_port) -> 
     assert not advice()
 
 
+@pytest.mark.slow
 def test_a_replica_with_larger_encodings_takes_over_and_evicts_nothing(ctl: Any, free_run) -> None:
     ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
     ctl("set-config", "maxmemory", "12mb", "maxmemory-policy", "allkeys-lru", "--yes")
@@ -79,6 +81,7 @@ def test_a_replica_with_larger_encodings_takes_over_and_evicts_nothing(ctl: Any,
     assert (replica.info()["evicted_keys"], replica.llen("list")) == (0, 20_000)
 
 
+@pytest.mark.slow
 def test_no_node_gets_keys_that_only_it_would_evict(ctl: Any, free_run) -> None:
     ctl("create", "--nodes", "2", "--replicas", "1", "--base-port", str(port := free_run(2)))
     ctl("set-config", "maxmemory", "12mb", "maxmemory-policy", "allkeys-lru", "--yes")
@@ -101,6 +104,7 @@ def test_no_node_gets_keys_that_only_it_would_evict(ctl: Any, free_run) -> None:
     ctl("failover", str(port))
 
 
+@pytest.mark.slow
 def test_protected_keys_move_only_to_a_node_that_protects_them(ctl: Any, free_run) -> None:
     ctl("create", "--nodes", "2", "--replicas", "0", "--base-port", str(port := free_run(2)))
     ctl("set-config", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru", "--yes")

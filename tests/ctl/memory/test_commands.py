@@ -72,6 +72,7 @@ def test_one_big_key_is_found_among_many(
     assert (big["severity"], "big:{b} (" in big["text"]) == ("warning", True)
 
 
+@pytest.mark.slow
 def test_the_saving_of_compression_is_estimated(pair: Any, nodes: tuple[Redis, Redis]) -> None:
     nodes[0].mset({f"order:{{b}}{number}": document(number) for number in range(1000)})
     nodes[1].mset({f"image:{{a}}{number}": os.urandom(1000) for number in range(1000)})

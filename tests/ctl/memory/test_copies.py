@@ -9,7 +9,7 @@ from rare_words import FILL_WITH_RARE_WORDS
 from shoal.testing import Node
 from waiting import wait_until
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.slow
 
 SKIPPING_INDEX = ("FT.CREATE", "i", "SKIPINITIALSCAN", "SCHEMA", "t", "TEXT")
 

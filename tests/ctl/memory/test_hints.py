@@ -28,6 +28,7 @@ def follow(ctl: Any, output: str) -> None:
     ctl(*shlex.split(output.partition("Raise ")[2].split("`")[1])[2:], "--yes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [(), ("--no-atomic",)], ids=["atomic", "by MIGRATE"])
 def test_a_move_that_runs_out_of_memory_names_a_limit(ctl: Any, create: Create, way: tuple[str, ...]) -> None:
     port = filled(create, "--maxmemory", "9mb")
@@ -53,6 +54,7 @@ def test_a_restore_that_does_not_fit_names_a_limit(
     assert Redis(port=port + 1).dbsize() == KEYS + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other_limit", ["0", "100mb"])
 def test_a_suggested_limit_lowers_no_other(ctl: Any, create: Create, other_limit: str) -> None:
     port = filled(create, "--maxmemory", other_limit)
@@ -64,6 +66,7 @@ def test_a_suggested_limit_lowers_no_other(ctl: Any, create: Create, other_limit
     assert other.config_get("maxmemory") == before
 
 
+@pytest.mark.slow
 def test_a_dry_run_warns_once_of_a_caches_evictions(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 1, "--", "--maxmemory-policy", "allkeys-lru", "--repl-diskless-sync-delay", "0")
     client = Redis(port=port)

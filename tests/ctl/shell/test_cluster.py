@@ -121,6 +121,7 @@ def test_a_slot_that_moves_key_by_key(shell, cluster, moving):
     assert target.call("CLUSTER", "COUNTKEYSINSLOT", slot) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "start",
     [
@@ -142,6 +143,7 @@ def test_a_transaction_never_uses_a_leftover_copy(shell, cluster, moving, start)
     assert shell.replies(cluster.url, "MULTI; INCR a; PING; INCR {a}old; EXEC")[-1] == [2, "PONG", 2]
 
 
+@pytest.mark.slow
 def test_keys_are_counted_once_while_their_slot_moves(piped, cluster):
     session, owner = piped(cluster.url, "--timeout", "600"), cluster.primary_of("a")
     owner.call("EVAL", "for i=1,5000 do redis.call('SET', '{a}'..i, string.rep('x', 2000)) end", 1, "a")

@@ -109,6 +109,7 @@ def test_a_scan_notices_a_slot_that_left_and_returned(shell, shoal_cluster):
     assert "start again" in shell(shoal_cluster.url, "SCAN", cursor, status=1).stderr
 
 
+@pytest.mark.slow
 def test_a_flush_is_unconfirmed_if_a_slot_starts_to_move(piped, shoal_cluster):
     slot, source, target = shoal_cluster.slot_of("a"), *map(shoal_cluster.primary_of, "ab")
     source.call("CLIENT", "PAUSE", 600_000, "WRITE")

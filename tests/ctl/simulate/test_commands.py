@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from modes import WITH_A_REPLICA
+from seeded import slow_after
 
 pytestmark = pytest.mark.costly
 
@@ -26,14 +27,21 @@ def obstacles(document: Any) -> list[str | None]:
     return [shard["obstacle"] and shard["obstacle"]["code"] for shard in document["shards"]]
 
 
-def test_a_killed_primary_is_replaced_without_waiting_for_the_time_out(simulate: Any) -> None:
-    document = simulate("--nodes 6")
+@pytest.mark.parametrize(
+    ("mode", "steps"),
+    [("", ["promotion", "first accepted write"]), ("--cache", ["first vote", "promotion"])],
+    ids=["durable", "cache"],
+)
+def test_a_killed_primary_is_replaced_without_waiting_for_the_time_out(
+    simulate: Any, mode: str, steps: list[str]
+) -> None:
+    document = simulate(f"--nodes 6 {mode}")
     hit, *others = document["shards"]
     assert (hit["shard"], hit["primary"], hit["slots"]) == ("10.0.0.1:7000", "10.0.0.4:7003", [[0, 5460]])
     assert 100 <= hit["unavailable_ms"] < 500
     assert all(shard["unavailable_ms"] < 100 for shard in others)
     names = [each["name"] for each in document["milestones"]]
-    assert names[:6] == ["fault", "first PFAIL", "FAIL", "election", "first vote", "promotion"]
+    assert names[:6] == ["fault", "first PFAIL", "FAIL", "election", *steps]
 
 
 def test_bus_traffic_follows_the_time_out(simulate: Any) -> None:
@@ -51,12 +59,20 @@ def test_a_silent_primary_is_replaced_after_the_time_out(simulate: Any, fault: s
     document = simulate(f"--nodes 6 {fault} 7001 --node-timeout {timeout_ms} {option}")
     hit = document["shards"][1]
     assert timeout_ms <= hit["unavailable_ms"] <= 1.5 * timeout_ms + 500
-    assert (0 < hit["lost_writes_ms"] <= timeout_ms + 10) is (fault == "--cut-off")
+    assert hit["lost_writes_ms"] == 0
+
+
+@pytest.mark.parametrize("fault", ["--power-off", "--pause", "--cut-off"])
+def test_a_cache_loses_writes_only_while_its_primary_is_cut_off(simulate: Any, fault: str) -> None:
+    option = "" if fault == "--pause" else "--node-option cluster-machine-timeout=0"
+    hit = simulate(f"--nodes 6 --cache {fault} 7001 --node-timeout 1000 {option}")["shards"][1]
+    assert 1000 <= hit["unavailable_ms"] <= 2000
+    assert (0 < hit["lost_writes_ms"] <= 1010) is (fault == "--cut-off")
 
 
 @pytest.mark.parametrize("fault", ["--power-off", "--cut-off"])
 @pytest.mark.parametrize(
-    "shape", ["--nodes 6", f"--nodes 3 --replicas 2 {DURABLE}"], ids=["cache", "durable"]
+    "shape", ["--nodes 6 --cache", f"--nodes 3 --replicas 2 {DURABLE}"], ids=["cache", "durable"]
 )
 def test_a_dark_primary_is_replaced_within_three_seconds(simulate: Any, shape: str, fault: str) -> None:
     hit, *others = simulate(f"{shape} {fault} 7000 --node-timeout 15000")["shards"]
@@ -65,6 +81,7 @@ def test_a_dark_primary_is_replaced_within_three_seconds(simulate: Any, shape: s
     assert not any(shard["gaps"] for shard in others)
 
 
+@pytest.mark.slow
 def test_the_seed_determines_the_run(simulate: Any) -> None:
     first, again, other = (simulate(f"--nodes 12 --pause primaries:33% --seed {seed}") for seed in (1, 1, 2))
     assert first == again
@@ -72,6 +89,7 @@ def test_the_seed_determines_the_run(simulate: Any) -> None:
     assert len(first["faults"][0]["nodes"]) == 2
 
 
+@pytest.mark.slow
 def test_one_of_three_zones_may_fail(simulate: Any) -> None:
     document = simulate("--nodes 18 --zones 3")
     assert document["title"] == "power off zone a"
@@ -86,12 +104,14 @@ def test_losing_a_replica_costs_nothing(simulate: Any) -> None:
     assert names.index("FAIL") < names.index("all is well again")
 
 
-@pytest.mark.parametrize("seed", range(1, 6))
+@pytest.mark.parametrize("seed", slow_after(2, range(1, 6)))
 def test_a_random_primary_is_not_one_that_is_named(simulate: Any, seed: int) -> None:
-    """Two of three leave no majority."""
-    assert "no-majority" in obstacles(simulate(f"--nodes 6 --kill primaries:1,7000 --seed {seed}", status=1))
+    """Only a cache's primaries vote, so two of three leave no majority."""
+    document = simulate(f"--nodes 6 --cache --kill primaries:1,7000 --seed {seed}", status=1)
+    assert "no-majority" in obstacles(document)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "codes"),
     [
@@ -121,7 +141,7 @@ def test_clients_are_on_the_side_of_most_primaries(simulate: Any) -> None:
 
 def test_the_report_and_its_page(ctl: Any, tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    arguments = ("--nodes", "6", "--cut-off", "7000", *QUICK, "--html", str(page))
+    arguments = ("--nodes", "6", "--cache", "--cut-off", "7000", *QUICK, "--html", str(page))
     lines = replace(ctl, group="simulate")(*arguments).splitlines()
     assert lines[0] == "Simulation: cut off 10.0.0.1:7000"
     assert lines[2].startswith("The cluster recovers: all slots are available again after ")

@@ -45,6 +45,7 @@ def test_writes_resume_after_any_one_fault(ctl, shape, fault, least_ms, most_ms)
     assert any(each["kind"] == "in-sync" for each in document["timeline"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["--kill 7000", "--pause 7000", "--kill 7001", "--pause 7001"])
 def test_two_copies_write_again_only_when_both_are_back(ctl, fault):
     obstacle = predicted(ctl, f"{TWO} {fault}", status=1)["shards"][0]["obstacle"]
@@ -93,6 +94,7 @@ def outcome(inspection: Inspection, killed: str, duration_s: float | None = None
     return simulate(plan_scenario(inspection, options), lambda _: None).shards[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("in_sync", "minimum", "down", "killed", "primary", "code"),
     [

@@ -81,6 +81,7 @@ def test_it_refuses_what_makes_no_sense(cluster: Cluster) -> None:
         cluster.reshard([16384], to=cluster.nodes[0])
 
 
+@pytest.mark.slow
 def test_reset_notices_a_fail_over_that_the_test_ordered_itself(cluster: Cluster) -> None:
     [replica] = cluster.replicas_of(KEY)
     ask(replica, "CLUSTER", "FAILOVER", "TAKEOVER")
@@ -108,6 +109,7 @@ def test_a_key_survives_faults_and_changes_until_it_expires(cluster: Cluster) ->
     assert read(cluster) is None
 
 
+@pytest.mark.slow
 def test_settle_says_what_is_missing(cluster: Cluster) -> None:
     for node in (cluster.nodes[0], cluster.nodes[3]):
         node.kill()

@@ -56,6 +56,7 @@ def test_sigkill_leaves_nothing(tmp_path: Path, free_port: Callable[[], int]) ->
         assert not record.running
 
 
+@pytest.mark.slow
 def test_sigkill_during_the_start_leaves_nothing(tmp_path: Path, free_port: Callable[[], int]) -> None:
     def launched() -> object:
         records = (load(directory) for directory in tmp_path.glob("*/nodes"))

@@ -278,7 +278,8 @@ def test_a_paused_search_tells_two_moves_of_a_slot_apart(ours: Page, monkeypatch
 
 @pytest.mark.parametrize("server", slow_after(1, SERVERS[:2]))
 def test_a_dead_shard_is_reported_and_scanned_after_its_failover(server: str) -> None:
-    with Cluster(shards=2, replicas=1, server=server_program(server), config=CONFIG) as cluster:
+    config = {**CONFIG, "cluster-replica-no-failover": "yes"}  # the test decides when the shard returns
+    with Cluster(shards=2, replicas=1, server=server_program(server), config=config) as cluster:
         page = Page(cluster)
         page.call("SADD k", *(f"m{number}" for number in range(300)))
         names = page.fill() | {"k"}

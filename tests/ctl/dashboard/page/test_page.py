@@ -143,7 +143,7 @@ def test_the_page_shows_the_age_of_the_last_backup(
     ctl(*taken, f"{int(time.time()) - 3 * 86_400} 93600")
     browser.open(dashboard("--dir", str(ctl.directory), "--interval", "0.2"))
     browser.until("document.querySelector('#totals').innerText.includes('last backup\\n3 days ago')")
-    browser.until("document.querySelector('#totals').innerText.includes('mode\\ncache')")
+    browser.until("document.querySelector('#totals').innerText.includes('mode\\ndurable')")
     browser.until("document.querySelector('#findings').innerText.includes('backup is 3 days old')")
     ctl(*taken, f"{int(time.time()) - 7300} 93600")
     browser.until("document.querySelector('#totals').innerText.includes('2 h ago')")

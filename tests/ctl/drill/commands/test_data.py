@@ -32,7 +32,11 @@ def drill(ctl: Any) -> Any:
     return type(ctl)(ctl.directory, "drill")
 
 
-@pytest.mark.parametrize(("verb", "replicas"), [(KILL, 0), (KILL, 1), (ROLLING, 0)])
+@pytest.mark.cache_mode  # the file is a snapshot, without an AOF
+@pytest.mark.parametrize(
+    ("verb", "replicas"),
+    [(KILL, 0), *(pytest.param(*each, marks=pytest.mark.slow) for each in ((KILL, 1), (ROLLING, 0)))],
+)
 @pytest.mark.parametrize(
     ("server", "damage", "message"),
     [("redis-server", "rm", "0 of its 3 keys"), ("shoal", "mv old.rdb", "not loaded the last data file")],
@@ -62,6 +66,7 @@ def test_a_lost_data_file_fails_the_drill(
     assert message in " ".join(said.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("verb", "appendonly"), [(ROLLING, "no"), (ROLLING, "yes"), (UPGRADE, "no"), (UPGRADE, "yes")]
 )
@@ -128,6 +133,7 @@ def test_no_node_is_restarted_from_an_outdated_aof(ctl: Any, drill: Any, create:
     assert send(port, "EXISTS large") == 1
 
 
+@pytest.mark.cache_mode  # an AOF would have the new keys
 def test_a_victim_that_receives_slots_after_its_save_is_spared(
     drill: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -141,6 +147,7 @@ def test_a_victim_that_receives_slots_after_its_save_is_spared(
     assert "is receiving slots" in drill(*KILL, str(port + 1), status=1)
 
 
+@pytest.mark.slow
 def test_a_rollback_leaves_the_snapshot_with_the_evicted_keys(
     ctl: Any, create: Create, redis_server_path: str
 ) -> None:
@@ -170,6 +177,7 @@ def test_a_drill_does_not_start_during_a_change(
     assert (f"running here: {verb}" in drill(*KILL, status=status)) == bool(status)
 
 
+@pytest.mark.slow
 def test_only_repairs_start_during_a_drill(
     ctl: Any, drill: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -191,6 +199,7 @@ def test_only_repairs_start_during_a_drill(
     ctl(*UPGRADE, "--dry-run")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("had_snapshot", [False, True])
 def test_a_node_without_save_points_gains_no_snapshot(
     ctl: Any, drill: Any, create: Create, had_snapshot: bool
@@ -211,6 +220,7 @@ def test_a_node_that_ctl_restarts_has_its_latest_file(
     drill(*ROLLING)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", [ROLLING, UPGRADE])
 def test_an_edited_limit_takes_effect_and_is_reported(
     ctl: Any, drill: Any, create: Create, verb: tuple[str, ...]

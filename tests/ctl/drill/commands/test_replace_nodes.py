@@ -53,6 +53,7 @@ def test_every_node_is_replaced_and_no_write_is_lost(
     assert drill.json("report", history) == report
 
 
+@pytest.mark.slow
 def test_nothing_more_is_destroyed_after_an_error_or_ctrl_c(
     ctl: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

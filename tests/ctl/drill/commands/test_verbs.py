@@ -336,7 +336,7 @@ def test_a_partition_does_not_wait_for_the_node_timeout(
     for part in (
         "Its machine does not answer",
         "cluster-machine-timeout (1500 ms)",
-        "3 primaries have slots, so a majority is 2",
+        "5 nodes are voters, so a majority is 3",
         "it is cut off from the majority",
         "has taken over",
     ):

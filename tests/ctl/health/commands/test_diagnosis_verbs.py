@@ -62,18 +62,18 @@ def test_a_key_that_looks_like_a_hint_is_shown_as_it_is(made: Any, nodes: list[R
         nodes[0].delete(key)
 
 
+def is_shoal(made: Any) -> bool:
+    return "shoal" in made.json("nodes")[0]["server"]
+
+
 def test_explain_a_slot_and_a_node(made: Any, nodes: list[Redis]) -> None:
     nodes[0].set("bar", "x")
     assert "holds 1 key in it" in made("explain", "5061")
     port = ports(made)[0]
     assert "it answers ctl" in made("explain", f"127.0.0.1:{port}").lower()
     document = made.json("explain", "--node", str(port))
-    assert (document["kind"], document["role"], document["failed_by"], document["majority"]) == (
-        "node",
-        "primary",
-        0,
-        2,
-    )
+    assert (document["kind"], document["role"], document["failed_by"]) == ("node", "primary", 0)
+    assert document["majority"] == (3 if is_shoal(made) else 2)  # of five voters, or of three primaries
     assert "Its replication link is up." in made("explain", nodes[4].cluster("MYID"))
 
 
@@ -201,11 +201,13 @@ def watching(made: Any) -> Iterator[Watching]:
     watching.process.communicate()
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_watch_cleanly(watching: Watching) -> None:
     assert "watching" in watching.lines[0]
     assert watching.end() == 0
 
 
+@pytest.mark.slow
 def test_a_migrating_slot_is_reported(made: Any, nodes: list[Redis], watching: Watching) -> None:
     source, target = nodes[0].cluster("MYID"), nodes[1].cluster("MYID")
     nodes[1].execute_command("CLUSTER", "SETSLOT", 100, "IMPORTING", source)
@@ -231,7 +233,7 @@ def test_a_dying_primary_is_watched_explained_and_at_last_forgotten(
     made("call", "CONFIG", "SET", "cluster-replica-no-failover", "yes")
     for node in nodes:
         node.config_set("cluster-node-timeout", "1000")
-    is_ours = "shoal" in made.json("nodes")[0]["server"]
+    is_ours = is_shoal(made)
     dead, successor = (f"127.0.0.1:{ports(made)[index]}" for index in (1, 4))
     kill(made, 1)
     watching.until("unreachable", f"{dead} does not answer")
