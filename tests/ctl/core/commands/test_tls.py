@@ -52,7 +52,7 @@ def test_a_tls_only_cluster(ctl: Any, files: Any, free_run: Callable[[int], int]
     for way in ((), ("--no-atomic",)):
         moved = ctl("reshard", "--from", str(base), "--to", str(base + 1), "--slots", "20", *way, "--yes")
         assert "20 slots moved" in moved
-    assert "2 warnings" in ctl("check", status=1)  # too few nodes, and nothing else
+    assert "1 warning" in ctl("check", status=1)  # a primary without a replica, and nothing else
     elsewhere = ("--addr", f"127.0.0.1:{base}")
     _with_mistakes(ctl, files, elsewhere, certificates)
 
