@@ -15,8 +15,8 @@ from ctl.sources.execute import files
 
 @pytest.fixture
 def saved(start: Callable[..., Any]) -> Path:
-    """An RDB file."""
-    source = start("shoal")
+    """An RDB file, in a folder without an AOF."""
+    source = start("shoal", "--cache", "yes")
     source.mset({f"key:{number}": number for number in range(100)})
     source.save()
     return Path(source.directory / "dump.rdb")

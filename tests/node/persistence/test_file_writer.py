@@ -22,6 +22,8 @@ from node.persistence import background, file_writer, files
 from node.persistence.spill_file import SpillFile
 from waiting import wait_until_async
 
+pytestmark = pytest.mark.cache_mode  # the node has no AOF until a test turns it on
+
 MB = 1 << 20
 
 

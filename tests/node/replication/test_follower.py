@@ -168,6 +168,7 @@ async def test_a_primary_that_counts_as_failed_hears_of_nothing(
     assert trio.current_time() - start < 10.5
 
 
+@pytest.mark.cache_mode  # which can still change to an AOF, and to always
 @pytest.mark.parametrize("change", [("appendfsync", "always"), ("appendonly", "yes"), None])
 async def test_the_cluster_is_asked_again_only_after_a_change(
     autojump_clock: trio.testing.MockClock, node: Node, client: Any, linked: Any, change: Any

@@ -21,6 +21,7 @@ MARK = b"0123456789" * 4
 PING = encode_command(["PING"])
 
 
+@pytest.mark.cache_mode  # whose replica behaves as one of Redis does
 async def test_introduces_itself(node: Node, primary: Any) -> None:
     node.config.store(directives.MASTERUSER, b"me")
     node.config.store(directives.MASTERAUTH, b"secret")
@@ -89,6 +90,7 @@ async def test_serves_the_old_data_until_the_new_are_complete(
     assert client.call("GET", "new") == b"data"
 
 
+@pytest.mark.cache_mode  # whose replica behaves as one of Redis does
 async def test_old_data_are_freed_when_the_file_is_complete(
     node: Node,
     primary: Any,

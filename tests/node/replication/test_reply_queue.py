@@ -269,4 +269,6 @@ def test_the_file_states_positions_while_the_history_lasts(leader: Leader, tmp_p
     assert stream.data_offset <= position.offset <= stream.offset
     stream.branch()
     leader.send("SET k last")
-    assert file.read_bytes().endswith(b"last\r\n")
+    _, found, after = file.read_bytes().partition(b"last\r\n")
+    assert found
+    assert b"#POS" not in after

@@ -56,7 +56,7 @@ Follow = Callable[..., Followed]
 
 @pytest.fixture(scope="module")
 def target() -> Iterator[Cluster]:
-    with Cluster(shards=1, replicas=0) as cluster:
+    with Cluster(shards=1, replicas=0, config={"cache": "no"}) as cluster:  # whichever test comes first
         yield cluster
 
 

@@ -92,6 +92,7 @@ def test_a_transaction_is_not_undone_halfway(client: Any) -> None:
     assert client.call("GET", "s") == b"new"
 
 
+@pytest.mark.cache_mode
 def test_without_files_there_is_nothing_to_load(make_node: Callable[..., Node]) -> None:
     plain = make_node()
     plain.config.store(directives.ENABLE_DEBUG_COMMAND, "yes")

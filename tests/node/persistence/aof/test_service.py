@@ -133,6 +133,7 @@ def test_unwritten_data_do_not_cost_the_next_command_its_time(client: Any, incre
     assert b"#mark\r\n#TS:%d\r\n*2" % (node.clock.now_ms // 1000) in increment.read_bytes()
 
 
+@pytest.mark.cache_mode
 def test_without_an_aof_nothing_is_propagated(make_node: Callable[..., Node]) -> None:
     """The hook costs nothing when it is not used."""
     node = make_node()
@@ -156,6 +157,7 @@ def test_only_always_holds_replies(client: Any) -> None:
     assert client.transport.sent == b"+OK\r\n" * 2
 
 
+@pytest.mark.cache_mode
 def test_everysec_syncs_once_a_second(client: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer.time, "monotonic", lambda: 0.5)
     file = client.node.aof.writer
@@ -168,6 +170,7 @@ def test_everysec_syncs_once_a_second(client: Any, monkeypatch: pytest.MonkeyPat
     assert file.due_in_s() == 1
 
 
+@pytest.mark.cache_mode
 def test_a_write_waits_for_a_sync_for_two_seconds(
     client: Any, increment: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -227,6 +230,7 @@ def test_half_a_command_is_taken_back_and_writes_are_refused_until_there_is_spac
     assert written()[-2:] == [[b"SET", b"b", b"1"], [b"SET", b"c", b"1"]]
 
 
+@pytest.mark.cache_mode
 def test_what_cannot_be_taken_back_is_gone_on_from(client: Any, disk: Disk, increment: Path) -> None:
     """A pipe accepts a part of a long write, and cannot be truncated."""
     value = b"x" * (4 << 20)
