@@ -62,7 +62,7 @@ class Opening:
         yield from self._wait_for(1)
         if self.received.startswith(wire.SIGNATURE[:1]):
             yield from self._wait_for(_SENDER.stop)
-            self._admit_unproven(self.received[_SENDER], "it is Redis, Valkey or an earlier release")
+            self._admit_unproven(self.received[_SENDER], "it is Redis or Valkey")
             return (yield from self._skip(int.from_bytes(self.received[_LENGTH])))
         challenge = yield from self._line()
         answer, confirm = self._proofs.answer(challenge, self._ip, address)

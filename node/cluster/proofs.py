@@ -78,7 +78,7 @@ def _proven(node_id: bytes, secret: bytes, context: list[bytes]) -> Proven:
 
 def _refusal(line: bytes, *, has_key: bool = False) -> UnprovenError:
     if line.startswith(b"-ERR unknown command"):
-        return CannotProveError("it is Redis, Valkey or an earlier release")
+        return CannotProveError("it is Redis or Valkey")
     text = ascii(line[1:300].decode("latin-1"))[1:-1]
     return (NoCommonSecretError if has_key and _NO_COMMON_SECRET in text else UnprovenError)(text)
 
