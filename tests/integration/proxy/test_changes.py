@@ -234,6 +234,17 @@ def test_after_a_lost_link_a_read_is_repeated_and_a_write_is_not(start_cluster):
     assert waiter.socket.recv(1) == b""
 
 
+def test_after_a_lost_link_a_write_to_two_slots_of_a_shard_is_not_repeated(start_cluster):
+    cluster = start_cluster()
+    client = cluster.connect(0, ("MSET", "c", 1, "g", 1))
+    before = int(cluster.admins[0].info("stats")["proxy_forwarded_requests"])
+    cluster.nodes[1].pause()
+    client.post(("DEL", "c", "g"))
+    wait_until(lambda: int(cluster.admins[0].info("stats")["proxy_forwarded_requests"]) > before)
+    cluster.nodes[1].kill()
+    assert str(client.next()).startswith("-UNCONFIRMED")
+
+
 def test_requests_for_a_silent_primary_go_to_its_successor(start_cluster):
     cluster = start_cluster()
     client = cluster.connect(0, ("SET", "c", 1))

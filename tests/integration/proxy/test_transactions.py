@@ -441,15 +441,23 @@ def test_an_owner_that_dies_after_reserving_leaves_the_outcome_open(start_cluste
     assert client.next().startswith("-UNCONFIRMED A node or its disk failed while this request ran")
 
 
-def test_a_watched_read_whose_owner_dies_is_aborted(start_cluster):
-    cluster = start_cluster(*ON)
-    client = cluster.connect(3, ("WATCH", "a"), ("MULTI",), ("GET", "a"))
+def exec_while_the_owner_dies(cluster, request):
+    client = cluster.connect(3, ("WATCH", "a"), ("MULTI",), request)
     other = cluster.connect(3, ("GET", "b"))
     cluster.nodes[2].pause()
     client.post(("EXEC",))
     other.ask("GET", "b")  # so the EXEC has left
     cluster.nodes[2].kill()
-    assert client.next() is None
+    return client.next()
+
+
+def test_a_watched_read_whose_owner_dies_is_aborted(start_cluster):
+    assert exec_while_the_owner_dies(start_cluster(*ON), ("GET", "a")) is None
+
+
+def test_a_watched_write_whose_owner_dies_is_not_reported_as_aborted(start_cluster):
+    """It may have run, and the client would try again."""
+    assert str(exec_while_the_owner_dies(start_cluster(*ON), ("INCR", "a"))).startswith("-UNCONFIRMED")
 
 
 def test_keys_on_both_ends_of_a_migration_are_reserved_where_they_are(start_cluster):
