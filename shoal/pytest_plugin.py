@@ -3,6 +3,9 @@
 pytest loads this module in every run, so it imports `shoal.testing` only when a test asks for a fixture.
 """
 
+# Before 8.4.2, pytest evaluates the annotations of fixtures, so those that name these classes are strings.
+# ruff: noqa: UP037
+
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -29,7 +32,7 @@ def _fresh[Kind: "Setup"](setups: dict[type, Any], new: Kind) -> Kind:
 
 
 @pytest.fixture
-def shoal_node(_shoal_setups: dict[type, Any]) -> Node:
+def shoal_node(_shoal_setups: dict[type, Any]) -> "Node":
     """An empty Shoal server without cluster mode: a `shoal.testing.Node`."""
     from shoal.testing import Node
 
@@ -37,7 +40,7 @@ def shoal_node(_shoal_setups: dict[type, Any]) -> Node:
 
 
 @pytest.fixture
-def shoal_cluster(_shoal_setups: dict[type, Any]) -> Cluster:
+def shoal_cluster(_shoal_setups: dict[type, Any]) -> "Cluster":
     """An empty, healthy cluster of three primaries and three replicas: a `shoal.testing.Cluster`."""
     from shoal.testing import Cluster
 
@@ -45,7 +48,7 @@ def shoal_cluster(_shoal_setups: dict[type, Any]) -> Cluster:
 
 
 @pytest.fixture
-def shoal_sentinel(_shoal_setups: dict[type, Any]) -> Sentinels:
+def shoal_sentinel(_shoal_setups: dict[type, Any]) -> "Sentinels":
     """An empty primary with a replica and three sentinels: a `shoal.testing.Sentinels`."""
     from shoal.testing import Sentinels
 

@@ -1,11 +1,14 @@
 """The fixtures, in a pytest run of their own: ours has another `shoal_node`."""
 
+import inspect
 import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from shoal import pytest_plugin
 
 pytestmark = pytest.mark.costly
 
@@ -28,6 +31,13 @@ def test_a_stopped_node_is_started_again(shoal_node, round):
     if round == 0:
         shoal_node.stop()
 """
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("name", ["shoal_node", "shoal_cluster", "shoal_sentinel"])
+def test_any_pytest_can_read_a_fixtures_signature(name: str) -> None:
+    """Before 8.4.2, an annotation that cannot be evaluated ends every run beside an installed Shoal."""
+    assert list(inspect.signature(getattr(pytest_plugin, name)).parameters) == ["_shoal_setups"]
 
 
 @pytest.mark.slow
