@@ -1,4 +1,4 @@
-"""Splits a test's seeds between its own suite and the slow one."""
+"""Splits a test's seeds, or other cases, between its own suite and the slow one."""
 
 from collections.abc import Iterable
 

@@ -3,8 +3,8 @@
 The lanes in `ALWAYS` run for every change. The changed paths, and nothing else, decide on the others: the
 costly tests that mirror them, and the sanitizers if compiled code is among them.
 
-Changes count from the commit in SHOAL_BASE, or else from the upstream branch. Where nothing differs from
-that, as in a fresh clone, the change is unknown, and everything counts as changed.
+Changes count from the commit in SHOAL_BASE, or else from where this branch has left origin/main. If no
+tracked file differs from that, as in a fresh clone, the change is unknown, and everything counts as changed.
 """
 
 import os
@@ -14,10 +14,12 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
+MAIN = "refs/remotes/origin/main"
 ALWAYS = ("check", "test", "guarantees")
 MIRRORS = {
     "*.md": ["tests/docs"],
     "node/*": ["tests/node/{1}", "tests/integration/{1}", "tests/compat", "tests/random", "tests/whole"],
+    "gossip/sentinel/*": ["tests/gossip/sentinel", "tests/integration/sentinel", "tests/ctl/sentinel"],
     "gossip/*": ["tests/gossip", "tests/integration/cluster", "tests/ctl/simulate", "tests/whole"],
     "ctl/*": ["tests/ctl/{1}"],
     "shoal/*": ["tests/shoal"],
@@ -63,18 +65,16 @@ def lanes(root: Path, changed: Collection[str]) -> list[str]:
 
 
 def changed_paths(root: Path) -> list[str]:
-    """What was added, edited or deleted, whether it is committed or not."""
+    """What was added, edited or deleted, whether it is committed or not; empty if that is unknown."""
 
     def git(*arguments: str) -> str:
         return subprocess.check_output(["git", *arguments], cwd=root, text=True)
 
-    branch = git("rev-parse", "--symbolic-full-name", "HEAD").strip()
-    base = os.environ.get("SHOAL_BASE") or git("for-each-ref", "--format=%(upstream)", branch).strip()
-    if not base:
+    base = os.environ.get("SHOAL_BASE") or git("for-each-ref", "--format=%(refname)", MAIN).strip()
+    tracked = base and git("diff", "-z", "--name-only", "--no-renames", "--merge-base", base, "--")
+    if not tracked:
         return []
-    tracked = git("diff", "-z", "--name-only", "--no-renames", "--merge-base", base, "--")
-    untracked = git("ls-files", "-z", "--others", "--exclude-standard")
-    return (tracked + untracked).split("\0")[:-1]
+    return (tracked + git("ls-files", "-z", "--others", "--exclude-standard")).split("\0")[:-1]
 
 
 if __name__ == "__main__":

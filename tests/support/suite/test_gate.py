@@ -19,6 +19,10 @@ OF_ANY_NODE = {"tests/compat", "tests/random", "tests/whole"}
         ("node/proxy/service.py", {"tests/node/proxy", "tests/integration/proxy", *OF_ANY_NODE}),
         ("node/base/eager.py", {"tests/node/base", "tests/integration", *OF_ANY_NODE}),
         ("node/context.py", {"tests/node", "tests/integration", *OF_ANY_NODE}),
+        (
+            "gossip/sentinel/election.py",
+            {f"tests/{each}/sentinel" for each in ("gossip", "integration", "ctl")},
+        ),
         ("node/proxy/README.md docker-compose.yml", {"tests/docs", "tests/deploy"}),
         ("tests/ctl/test_cli.py", {"tests/ctl/test_cli.py"}),
         ("tests/ctl/slots/test_deleted.py", {"tests/ctl/slots"}),
@@ -59,7 +63,7 @@ def commit(folder: Path, path: str) -> None:
 @pytest.fixture
 def clone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.delenv("SHOAL_BASE", raising=False)
-    git(tmp_path, "init", "origin")
+    git(tmp_path, "init", "--initial-branch", "main", "origin")
     commit(tmp_path / "origin", "ctl/roles/first.py")
     commit(tmp_path / "origin", "ctl/roles/second.py")
     git(tmp_path, "clone", "origin", "clone")
@@ -69,10 +73,16 @@ def clone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.needs("git")
 class TestChanges:
     def test_the_same_change_runs_the_same_tests_however_it_is_committed(self, clone: Path) -> None:
+        git(clone, "switch", "--create", "topic")
         commit(clone, "ctl/slots/new.py")
         commit(clone, "docs/new.md")
         plans = [lanes(ROOT, changed_paths(clone))]
-        for step in ("commit --amend --message other", "reset HEAD~2", "add --all", "commit --message one"):
+        for step in (
+            "commit --amend -m other",
+            "reset HEAD^",
+            "push --set-upstream origin topic",
+            "add --all",
+        ):
             git(clone, *step.split())
             plans.append(lanes(ROOT, changed_paths(clone)))
         assert plans == [[*ALWAYS, "costly tests/ctl/slots tests/docs"]] * 5
@@ -83,7 +93,9 @@ class TestChanges:
 
     def test_an_unknown_change_runs_everything(self, clone: Path) -> None:
         assert lanes(ROOT, changed_paths(clone)) == EVERYTHING
-        git(clone, "switch", "--create", "without-upstream")
+        (clone / "notes.md").touch()
+        assert lanes(ROOT, changed_paths(clone)) == EVERYTHING
+        git(clone, "remote", "remove", "origin")
         commit(clone, "docs/new.md")
         assert lanes(ROOT, changed_paths(clone)) == EVERYTHING
 
