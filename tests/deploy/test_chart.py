@@ -251,6 +251,7 @@ def namespace(api_server: Path) -> Namespace:
     return made
 
 
+@pytest.mark.slow
 def test_kubectl_upgrades_the_last_release(namespace: Namespace) -> None:
     namespace.kubectl("apply", "-f", RELEASED)
     applied = namespace.kubectl("apply", "-f", SHIPPED)
@@ -358,6 +359,7 @@ def test_upgrades_keep_the_backups_claim(namespace: Namespace) -> None:
     assert (claim["uid"], claim.get("deletionTimestamp")) == (before, None)
 
 
+@pytest.mark.slow
 def test_helm_deletes_pods_only_after_they_have_left_the_cluster(namespace: Namespace) -> None:
     values = "password=x,replicas=0,backups.mode=scheduled"
     namespace.upgrade(f"{values},shards=2")

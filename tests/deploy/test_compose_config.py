@@ -91,6 +91,7 @@ def numbered(kind: str, first: int, count: int) -> dict[str, int]:
     return {f"SHOAL_{kind}_{index + 1}_PORT": first + index for index in range(count)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("combination", COMBINATIONS)
 def test_a_variable_changes_its_port_everywhere(combination: str, tmp_path: Path) -> None:
     defaults = numbered("NODE", 7000, 6) | numbered("SERVER", 6379, 3) | numbered("SENTINEL", 26379, 3)

@@ -336,6 +336,7 @@ def test_compose_up_serves_this_machine_and_containers(site: Callable[..., Site]
     assert here.stop_nodes() == [0] * 6
 
 
+@pytest.mark.slow
 def test_announced_to_other_machines_with_a_password(site: Callable[..., Site]) -> None:
     """Clients of another machine, of this one and inside. Port 7000 is left to another program."""
     if reason := Namespaces.missing():

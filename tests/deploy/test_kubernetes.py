@@ -362,6 +362,7 @@ def upload_a_backup(pods: Pods, job: Mapping[str, Any]) -> None:
     assert list(store.glob("*/shard-00.rdb"))
 
 
+@pytest.mark.slow
 @pytest.mark.needs("ip", "unshare", "nsenter", "redis-cli")
 def test_the_cluster_forms_changes_shape_and_survives_its_pods(pods: Pods) -> None:
     pods.start_autopilot()

@@ -52,6 +52,7 @@ def test_pods_that_hold_data_request_all_their_memory(file: str, kind: str) -> N
     assert memory_bytes(manifest, "requests") == memory_bytes(manifest)
 
 
+@pytest.mark.slow
 def test_the_volume_holds_a_full_node_that_is_overwritten_twice(
     tmp_path: Path, private_network: list[str]
 ) -> None:

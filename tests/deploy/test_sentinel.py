@@ -177,6 +177,7 @@ def test_a_replica_outlasts_the_volume_of_its_primary(containers: Containers) ->
         assert wait_until(lambda: [replica.get("key")], not_yet=NotThere) == [b"value"]
 
 
+@pytest.mark.slow
 def test_a_primary_without_its_volume_starts_as_a_replica(containers: Containers) -> None:
     """Replicas would copy an empty primary once it has a few keys, or has restarted again."""
     servers = ("server-1", "server-2", "server-3")
@@ -329,6 +330,7 @@ def test_a_unit_keeps_the_file_that_is_written_to(root: Path, tmp_path: Path, ki
     assert (config[directives.PORT], config[directives.SUPERVISED]) == (7000, "systemd")
 
 
+@pytest.mark.slow
 def test_a_unit_without_its_state_starts_as_a_replica(
     containers: Containers, root: Path, tmp_path: Path
 ) -> None:

@@ -32,6 +32,7 @@ def pod(volume: Path, port: int, password: str, options: str = "") -> Iterator[r
             node.kill()
 
 
+@pytest.mark.slow
 def test_the_later_change_wins(tmp_path: Path, free_port: Callable[[], int]) -> None:
     with pod(tmp_path, free_port(), "p", "--hz 20 --maxclients 100 --slave-priority 7") as client:
         client.config_set("hz", 10, "maxclients", 200, "timeout", 90)
@@ -40,6 +41,7 @@ def test_the_later_change_wins(tmp_path: Path, free_port: Callable[[], int]) -> 
         assert client.config_get(*expected) == expected
 
 
+@pytest.mark.slow
 def test_protected_mode_returns_when_the_manifest_no_longer_turns_it_off(
     tmp_path: Path, free_port: Callable[[], int]
 ) -> None:

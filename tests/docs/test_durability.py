@@ -19,6 +19,7 @@ PAGE = Path(__file__).parents[2] / "docs/durability.md"
 DURABLE = {"min-replicas-to-acknowledge": 1, "appendonly": "yes", "appendfsync": "always"}
 
 
+@pytest.mark.slow
 def test_through_a_kill_one_client_repeats_no_write_and_the_other_raises_no_error() -> None:
     [example] = re.findall(r"(?s)```python\n(.*?)```", PAGE.read_text())
     names, pushed, added, done = {}, [], [], Event()

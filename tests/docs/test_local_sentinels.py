@@ -15,6 +15,7 @@ REPLACED = (
 )
 
 
+@pytest.mark.slow
 def test_every_line_works_as_typed(
     typed: Callable[..., str],
     run_typed: Callable[..., str],

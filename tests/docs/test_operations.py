@@ -43,6 +43,7 @@ def directives(first: str) -> str:
     return block
 
 
+@pytest.mark.slow
 def test_three_durable_nodes_keep_a_default_pipeline_whole(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, private_network: list[str]
 ) -> None:

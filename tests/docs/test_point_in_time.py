@@ -12,6 +12,7 @@ from shoal.testing import Cluster
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 def test_deleted_keys_come_back_by_pattern(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path
 ) -> None:

@@ -58,6 +58,7 @@ def test_every_line_works_as_typed(
     assert "b'hello from Python'" in reported
 
 
+@pytest.mark.slow
 def test_make_leaves_the_cluster_in_shoal_dir_alone(
     run_typed: Callable[..., str], clone: Path, private_network: list[str]
 ) -> None:

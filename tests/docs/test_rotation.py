@@ -24,6 +24,7 @@ OLD, NEW = "first", "second"
 TLS = "--tls --cacert old/ca.crt --cert old/node.crt --key old/node.key"
 
 
+@pytest.mark.slow
 def test_a_password_is_changed_as_typed(
     typed: Callable[..., str], run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int]
 ) -> None:
@@ -162,6 +163,7 @@ def test_certificates_of_sentinels_are_changed_as_typed(
         run_typed("ctl sentinel destroy --yes", tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.needs("valkey-9/valkey-server")
 def test_sentinels_of_valkey_are_named_and_can_be_left_out(
     run_typed: Callable[..., str], tmp_path: Path, free_run: Callable[[int], int], login: Any

@@ -150,6 +150,7 @@ def writing(client: Any) -> Iterator[list[str]]:
             writer.result()
 
 
+@pytest.mark.slow
 @runs("Runbook")
 def test_the_first_steps_find_and_close_an_open_slot(cluster: Cluster, recipe: Run) -> None:
     source, target = cluster.nodes
@@ -158,6 +159,7 @@ def test_the_first_steps_find_and_close_an_open_slot(cluster: Cluster, recipe: R
     assert b"[" not in source.call("CLUSTER", "NODES")
 
 
+@pytest.mark.slow
 @runs("A mistaken FLUSHALL", 0, 1, 3)
 def test_undoing_a_flush_keeps_the_writes_before_and_after_it(
     cluster: Cluster, client: Any, recipe: Run, tmp_path: Path
@@ -305,6 +307,7 @@ def test_a_command_that_crashes_nodes_is_denied(cluster: Cluster, recipe: Run) -
             node.call("LOLWUT")
 
 
+@pytest.mark.slow
 @runs("A lost machine")
 def test_three_nodes_still_fail_over_after_a_replacement(three: Cluster, recipe: Run, shell: Run) -> None:
     lost, new = three.primary_of("a"), three.start_node()
@@ -339,6 +342,7 @@ def test_a_replacement_may_have_the_address_of_a_seed(three: Cluster, recipe: Ru
     assert_serves(three, b"replaced")
 
 
+@pytest.mark.slow
 @runs("New IP addresses")
 def test_nodes_with_new_addresses_find_each_other(three: Cluster, recipe: Run) -> None:
     nodes = three.nodes
@@ -361,6 +365,7 @@ def test_the_autopilot_is_paused(cluster: Cluster, recipe: Run, shell: Run) -> N
     assert "nothing is done before --resume" in shell("ctl cluster autopilot --dry-run", cluster)
 
 
+@pytest.mark.slow
 @runs("ShoalClusterDown")
 def test_the_printed_commands_override_a_lost_majority(three: Cluster, recipe: Run, shell: Run) -> None:
     primary, (replica, survivor) = three.primary_of("a"), three.replicas_of("a")
@@ -448,6 +453,7 @@ def test_a_primary_gets_a_replica(cluster: Cluster, recipe: Run) -> None:
     assert (info(new, "master_port"), new.call("KEYS", "a")) == (str(primary.port), [b"a"])
 
 
+@pytest.mark.slow
 @runs("ShoalMemoryNearlyFull")
 def test_a_new_node_relieves_full_ones(cluster: Cluster, client: Any, recipe: Run) -> None:
     client.mset({f"key:{n}": "x" * 20_000 for n in range(1000)})
@@ -470,6 +476,7 @@ def test_a_queue_is_found_in_its_database(cluster: Cluster, client: Any, recipe:
     assert "unsent-mail" in recipe(cluster)
 
 
+@pytest.mark.slow
 @runs("ShoalArchiveBehind")
 def test_the_lag_grows_while_the_store_or_the_archiver_is_down(
     cluster: Cluster, recipe: Run, tmp_path: Path

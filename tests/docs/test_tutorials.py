@@ -112,6 +112,7 @@ def assert_cleaned_up(terminal: Terminal) -> None:
     terminal.expect("wait; find . -type f", "")
 
 
+@pytest.mark.slow
 def test_losing_a_node(terminal: Terminal) -> None:
     either_replica = r":700[12]\b"
     for command, shown in steps("losing-a-node.md"):
@@ -142,6 +143,7 @@ def test_undoing_a_deletion(terminal: Terminal, directory: Path) -> None:
     assert_cleaned_up(terminal)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("heading", "shape", "directives"),
     [

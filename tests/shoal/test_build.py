@@ -63,6 +63,7 @@ def take_compiled(directory: Path) -> set[str]:
     return {file.stem for file in objects}
 
 
+@pytest.mark.slow
 def test_what_a_change_concerns_is_compiled_anew(build: Build, tmp_path: Path) -> None:
     sources = {
         "base": "cdef int twice(int n) noexcept nogil:\n    return 2 * n\n",
@@ -178,6 +179,7 @@ def as_char(int number):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plain", ["", "yes"], ids=["fast", "plain"])
 def test_arithmetic_does_not_depend_on_the_processor(build: Build, tmp_path: Path, plain: str) -> None:
     """With these flags x86 behaves like ARM Linux. A fused multiply-add would give 2 ** -54."""
@@ -321,6 +323,7 @@ def test_declarations_that_were_read_for_others_change_nothing(tmp_path: Path) -
     assert translated() == translated("node/dispatch/dispatcher.pyx", "node/engine/streams/commands.pyx")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "reason"),
     [(NO_HEADER, "no_such_header.h: No such file"), (NO_CYTHON, "Expected ')'")],

@@ -94,6 +94,7 @@ def test_an_empty_node_imports_only_what_it_uses(in_cluster: str, free_port, tmp
     assert not {name for name in late if in_cluster == "yes" or not name.startswith(OF_CLUSTERS)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "verb", ["archive", "autopilot", "backup", "dashboard", "import", "reshard", "upgrade", "watch"]
 )

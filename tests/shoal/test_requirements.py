@@ -134,6 +134,7 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path)
 
 
+@pytest.mark.slow
 def test_a_dependency_without_a_wheel_is_built_in_isolation(project: Project) -> None:
     packages = project.create_environment()
     project.offer_source(SAMPLE_BACKEND)
@@ -144,6 +145,7 @@ def test_a_dependency_without_a_wheel_is_built_in_isolation(project: Project) ->
     assert (project.folder / "compiled").exists()
 
 
+@pytest.mark.slow
 def test_without_a_compiler_a_dependency_is_built_with_ziglang(project: Project) -> None:
     packages = project.create_environment()
     project.offer_source(SAMPLE_BACKEND)
@@ -155,6 +157,7 @@ def test_without_a_compiler_a_dependency_is_built_with_ziglang(project: Project)
     assert (packages / "built.txt").read_text() == "zig cc, 0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("backend", "constraint", "reason", "logged"),
     [

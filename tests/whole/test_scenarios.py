@@ -31,7 +31,9 @@ def clients(parity: int) -> list[Client]:
 MARKS = {
     "rankings and transfers while the slots of a cache move": pytest.mark.quick,
     "transfers between shards": pytest.mark.slow,
+    "a cache loses a write": pytest.mark.slow,
     "restores across planned changes": pytest.mark.slow,
+    "restores across faults": pytest.mark.slow,
     "an import by notifications follows a reshard and a failover": pytest.mark.slow,
 }
 SCENARIOS = {

@@ -62,6 +62,7 @@ def test_mistakes_change_nothing(ctl: Any, tmp_path: Path) -> None:
     assert not ctl.directory.exists()
 
 
+@pytest.mark.slow
 def test_an_interrupted_creation_is_finished(ctl: Any, tmp_path: Path) -> None:
     with Cluster(shards=3, replicas=0, joined=False, config=PATIENT) as cluster:
         file = declare(tmp_path, shards=3, replicas=0, nodes=[node.address for node in cluster.nodes])
@@ -104,6 +105,7 @@ def test_the_nodes_of_the_file_override_an_exported_address(ctl: Any, tmp_path: 
         assert "settled" in ctl("autopilot", file, *ONCE, SHOAL_ADDR=f"redis://:secret@{own.address}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_nodes_that_all_return_at_new_addresses_are_rejoined(
     ctl: Any, tmp_path: Path, free_run: Callable[[int], int], server: str

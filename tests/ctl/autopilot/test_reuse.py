@@ -19,6 +19,7 @@ def test_a_spare_that_claims_a_few_slots_is_not_a_second_cluster(clusters: Any) 
     assert choose_cluster([spare, ours], (), [view.address for view in (*ours.views, *spare.views)]) is ours
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("appendonly", [pytest.param("no", marks=pytest.mark.cache_mode), "yes"])
 def test_a_removed_replica_has_a_new_id_and_restarts_empty(ctl: Any, tmp_path: Path, appendonly: str) -> None:
     config = {"appendonly": appendonly, "cluster-node-timeout": 60_000}

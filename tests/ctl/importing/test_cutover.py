@@ -80,6 +80,7 @@ def test_a_source_refuses_writes_after_the_cut_over(name: str, start: Any, targe
     assert (settings["min-replicas-to-write"], settings["min-replicas-max-lag"]) == ("0", "0")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", slow_after(1, CLUSTERS))
 def test_a_source_cluster_refuses_writes_on_all_its_nodes(
     name: str, target: Any, tmp_path: Path, free_run: Callable[[int], int], request: pytest.FixtureRequest

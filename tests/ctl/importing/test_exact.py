@@ -95,6 +95,7 @@ def test_a_file_gives_the_same_data_each_time(target: Side, tmp_path: Path) -> N
         assert [target.call("GET", key) for key in ("k", "balance")] == [b"v", b"100"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", slow_after(1, [(), ("--replace",), ("--skip-existing",)]))
 def test_a_file_deletes_nothing_in_the_cluster(options: tuple[str], target: Side, tmp_path: Path) -> None:
     target.call("SET", "moved", "new")

@@ -86,6 +86,7 @@ def test_a_definition_that_stays_different_is_copied_only_twice(
     assert said.count("starts over") == 1
 
 
+@pytest.mark.slow
 def test_a_server_and_its_aof_bring_their_indexes(target: Any, call: Caller, source: Any) -> None:
     for origin in (source.address, str(source.directory / "appendonlydir")):
         call("FT.DROPINDEX", "notes")

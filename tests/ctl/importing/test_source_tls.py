@@ -85,6 +85,7 @@ def test_a_source_with_a_public_authority(
     assert "the source's CA with --source-cacert FILE." in untrusted
 
 
+@pytest.mark.slow
 def test_a_cutover_from_a_source_that_wants_its_own_client_certificate(
     ctl: Any, source: Node, private: Cluster, into: list[str], provider: Path
 ) -> None:

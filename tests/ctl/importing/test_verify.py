@@ -115,6 +115,7 @@ def planted(column: int) -> str:
     return ";".join(row[column].replace("@", key) for key, row in PLANTED.items())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", slow_after(1, ["server", "rdb", "aof", "backup"]))
 def test_a_difference_in_each_type_is_found(
     ctl: Any, verify: Verify, start: Any, cluster: Cluster, tmp_path: Path, kind: str

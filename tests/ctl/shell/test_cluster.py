@@ -189,6 +189,7 @@ def test_a_script_does_not_count_one_shard_for_the_cluster(shell, cluster):
     assert shell.replies(cluster.url, script, status=int(not is_shoal)) == ["2", 7 if is_shoal else "-ERR"]
 
 
+@pytest.mark.slow
 def test_a_pattern_gets_every_event_and_message_once(shell, piped, cluster):
     assert piped(cluster.url, "PSUBSCRIBE", "news*").read()[0] == "psubscribe"
     assert shell.replies(cluster.url, "PUBSUB NUMPAT") == [1]
@@ -231,6 +232,7 @@ def test_help(shell, cluster):
         assert text in printed
 
 
+@pytest.mark.slow
 def test_streams_cover_all_shards(piped, cluster):
     events = piped(cluster.url, "SUBSCRIBE", "__keyevent@0__:set")
     shards = piped(cluster.url, "--resp3", "SSUBSCRIBE", "a", "b", "c")

@@ -71,6 +71,7 @@ def test_errors_in_a_script(shell, shoal_node, script, status, printed, complain
     assert shoal_node.call("DBSIZE") == 0
 
 
+@pytest.mark.slow
 def test_databases_on_both_ports(shell, shoal_cluster):
     node = shoal_cluster.nodes[0]
     url = f"redis://{node.host}:{node.port}/1"
@@ -96,6 +97,7 @@ def test_a_label_query_sees_exactly_the_lines_before_it(shell, shoal_cluster):
     assert [len(keys) for keys in shell.replies(shoal_cluster.url, script)[1::2]] == list(range(1, 21))
 
 
+@pytest.mark.slow
 def test_tls(shell, piped, certificates):
     tls = Tls(*(str(certificates / name) for name in ("ca.crt", "node.crt", "node.key")))
     options = ("--tls", "--cacert", tls.ca_cert, "--cert", tls.cert, "--key", tls.key)

@@ -174,6 +174,7 @@ def test_a_read_leaves_a_hanging_primary(piped, shoal_cluster):
     assert counting.read() == 1
 
 
+@pytest.mark.slow
 def test_sentinels_lead_to_the_new_primary(piped, shoal_sentinel):
     session = piped(shoal_sentinel.sentinels[0].url, "--sentinel", "--db", "3")
     assert session("INCR n; WAIT 1 0") == [1, 1]
@@ -216,6 +217,7 @@ def test_a_session_at_a_proxy_port_keeps_to_its_cluster(piped, free_port):
         assert other.primaries[0].call("DBSIZE") == 1
 
 
+@pytest.mark.slow
 def test_the_first_command_goes_to_no_other_server(terminal):
     with Node() as node:
         session = terminal(node.url)

@@ -127,6 +127,7 @@ def test_a_watch_that_the_port_has_missed_is_not_dropped(shell, url, monkeypatch
     assert shell.replies(url, script, status=1)[5::4] == ["-EXECABORT", [2, 1]]
 
 
+@pytest.mark.slow
 def test_another_cluster_on_the_port_gets_nothing(shell, url, shoal_cluster, monkeypatch):
     monkeypatch.setattr(ProxyPort, "_address", lambda _: Address("127.0.0.1", shoal_cluster.proxy_port))
     assert "another node answers" in shell(url, typed=TRANSACTION.replace(";", "\n"), status=1).stderr

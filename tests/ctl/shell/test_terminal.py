@@ -52,6 +52,7 @@ def test_ctrl_c_returns_to_the_prompt(terminal, shoal_node):
         assert "\nkept\n" in shell.enter("GET k")
 
 
+@pytest.mark.slow
 def test_flushes_need_a_confirmation(terminal, shoal_node):
     shoal_node.call("SET", "k", "v")
     once = terminal(shoal_node.url, "FLUSHALL")
@@ -66,6 +67,7 @@ def test_flushes_need_a_confirmation(terminal, shoal_node):
     assert shoal_node.call("DBSIZE") == 0
 
 
+@pytest.mark.slow
 def test_the_history_is_private_and_has_no_secrets(terminal, shoal_node, tmp_path):
     path = tmp_path / "shoal/shell-history"
     path.parent.mkdir()

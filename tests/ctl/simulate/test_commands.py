@@ -209,6 +209,7 @@ def test_a_running_cluster_does_what_was_predicted(ctl: Any, free_run: Callable[
     assert "min-replicas-to-write set" in simulation.json(f"--kill={base + 1}")["notes"][1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "blocker"),
     [

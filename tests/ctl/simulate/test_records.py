@@ -131,6 +131,7 @@ def test_a_shard_that_waits_for_an_election_is_not_simulated(clusters):
         outcome(running(clusters, "ax", 2, waiting="a"), "7001")
 
 
+@pytest.mark.slow
 def test_real_nodes_do_what_was_predicted(ctl: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
     ctl("create", *TWO.split(), "--base-port", str(port))

@@ -2,6 +2,8 @@
 
 import shutil
 
+import pytest
+
 from releases import RELEASES
 from waiting import wait_until
 
@@ -14,6 +16,7 @@ USES = (
 )  # fmt: skip
 
 
+@pytest.mark.slow
 def test_every_feature_can_be_used_for_the_first_time(copy_starter, tmp_path):
     options = (
         "--cluster-enabled yes --worker-threads 2 --enable-debug-command yes --enable-module-command yes"
@@ -27,6 +30,7 @@ def test_every_feature_can_be_used_for_the_first_time(copy_starter, tmp_path):
     assert client.call("MODULE", "LOAD", str(RELEASES[0] / "modules/stock.py")) == b"OK"
 
 
+@pytest.mark.slow
 def test_a_replica_takes_its_first_index_and_saves_it(copy_starter, starter, tmp_path):
     primary = starter.start_ready("--repl-diskless-sync-delay", "0")
     replica = copy_starter.start_ready()

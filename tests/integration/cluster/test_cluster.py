@@ -295,7 +295,7 @@ def test_garbage_on_the_bus_port_disturbs_nobody(cluster: Cluster, garbage: byte
     assert all(is_healthy(redis_client(node)) for node in cluster.nodes)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_redis_benchmark_runs_against_the_cluster(cluster: Cluster) -> None:
     options = ("-t", "set,get", "-n", "3000", "-q", "-c", "12")
     done = subprocess.run(

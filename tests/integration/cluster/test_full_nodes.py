@@ -18,6 +18,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_secured", slow_after(1, [True, False]), ids=["TLS and a password", "plain"])
 def test_members_and_ctl_still_connect(
     new_cluster: Callable[..., Cluster], certificates: Path, is_secured: bool

@@ -503,6 +503,7 @@ def test_a_replica_stops_when_a_command_of_its_primary_fails(subject: Subject) -
 # The test suite
 
 
+@pytest.mark.slow
 def test_other_tests_fail_on_an_internal_error(tmp_path: Path) -> None:
     """Runs one of the tests above without the mark that exempts it."""
     (tmp_path / "unmarking.py").write_text("def pytest_itemcollected(item): item.parent.own_markers.clear()")

@@ -166,6 +166,7 @@ def test_the_dictionary_follows_the_data() -> None:
         wait_until(lambda: client.info()["compression_dictionary_bytes"] == one_bytes)
 
 
+@pytest.mark.slow
 def test_no_write_is_refused_while_strings_can_shrink() -> None:
     with Node(config={**ON, "maxmemory": "8mb"}) as node:
         client = connect(node)
@@ -187,6 +188,7 @@ def test_maxmemory_holds_for_a_queue_that_has_pushed_the_cache_out() -> None:
         assert 2000 < queue.dbsize() < 8000
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("file", slow_after(1, ["RDB", "AOF"]))
 def test_a_nearly_full_node_restarts_without_evicting(file: str) -> None:

@@ -38,6 +38,7 @@ def test_after_a_full_sync_and_a_reload(ready_node):
     assert call("HMGET", "{b}99", *FIELDS) == list(FIELDS.values())
 
 
+@pytest.mark.slow
 def test_after_a_slot_migration():
     with Cluster(shards=2, replicas=1) as cluster:
         source, target = cluster.primaries

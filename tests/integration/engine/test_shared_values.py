@@ -88,6 +88,7 @@ WRITES: dict[str, list[tuple[Any, ...]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", slow_after(4, WRITES))
 def test_no_way_of_storing_a_value_copies_it_nor_does_its_replay(ready_node: Start, name: str) -> None:
     options = (*OPTIONS, "--auto-aof-rewrite-percentage", "0")

@@ -98,6 +98,7 @@ def _key_in(slot: int) -> str:
     return next(key for number in range(1 << 20) if key_slot((key := str(number)).encode()) == slot)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "how", [(), pytest.param(("--no-atomic",), marks=pytest.mark.slow)], ids=["atomic", "by MIGRATE"]
 )

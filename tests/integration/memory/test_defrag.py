@@ -69,6 +69,7 @@ def test_memory_of_deleted_strings_is_returned(node: Node, count: int, size: int
     check_shrinks(node)
 
 
+@pytest.mark.slow
 @measures_pages
 @pytest.mark.parametrize(
     "write",

@@ -61,6 +61,7 @@ def fits_without_deferral(client: Redis) -> bool:
     return info["used_memory"] - exempt_bytes <= info["maxmemory"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("history", [expire_keys, expire_fields, pop_most_members, delete_templates])
 def test_a_promotion_evicts_nothing(history: Callable[[Redis], None]) -> None:
     with (

@@ -71,6 +71,7 @@ def test_the_intermediate_result_of_another_worker(client: Redis) -> None:
     assert_a_write_evicts_nothing(client)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encode", ["cjson.encode", "cmsgpack.pack"])
 def test_the_text_that_another_worker_encodes(client: Redis, encode: str) -> None:
     script = f"{encode}(redis.call('LRANGE', KEYS[1], 0, 19)) for _ = 1, 3e6 do end"

@@ -40,6 +40,7 @@ def connect_to_proxy(client: Redis) -> socket.socket:
     return reader
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "requests"),
     [

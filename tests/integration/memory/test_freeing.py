@@ -54,6 +54,7 @@ def test_memory_comes_back_though_nobody_asks_for_anything_after(
     wait_until(lambda: private_bytes(node) - before < filled / 3, "most of it is the system's again")
 
 
+@pytest.mark.slow
 def test_used_memory_does_not_drift(ready_node: Any) -> None:
     """It is a running total, so a block that is counted only when allocated, or only when freed, adds up."""
     client = redis.Redis("127.0.0.1", ready_node("--enable-debug-command", "yes").port)
@@ -97,6 +98,7 @@ def test_dropped_values_do_not_pile_up(ready_node: Any, commands: list[str]) -> 
         assert transaction.info().execute()[-1]["used_memory"] < 4 * before_bytes + 4 * MB
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", slow_after(1, ["disabled", "flushdb"]))
 def test_a_full_sync_frees_the_old_data_as_fast_as_it_loads(ready_node: Any, way: str) -> None:
     options = (

@@ -217,6 +217,7 @@ def test_the_dump_of_a_compressed_list_needs_memory_for_its_elements(ready_node)
     assert _error(client.call("DUMP", "k")) == NO_MEMORY
 
 
+@pytest.mark.slow
 def test_a_proxy_port_refuses_replies_of_other_nodes_that_do_not_fit(free_port):
     port, value = free_port(), b"v" * MB
     refused = b"-OOM the command was executed, but its reply is too large\r\n"
@@ -284,6 +285,7 @@ def test_a_subscriber_is_closed_before_its_messages_exhaust_the_memory():
             wait_until(lambda: node.call("PUBSUB", "NUMSUB", "news")[1] == 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("head", "part", "count"),
     [
@@ -499,6 +501,7 @@ def test_a_replica_of_the_same_size_has_room_for_the_longest_script(ready_node):
     wait_until(lambda: reader.call("GET", name) == client.call("GET", name))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", slow_after(1, ["'DEL', i", "'GETDEL', i", "'PEXPIRE', i, 1e6"]))
 def test_one_request_changes_many_compressed_strings_during_a_snapshot(ready_node, command):
     node = ready_node("--save", "", "--string-compression", "yes", "--rdbcompression", "no", *DEBUG)
@@ -653,6 +656,7 @@ def test_a_long_field_is_copied_only_if_there_is_room(ready_node) -> None:
     assert client.call("HEXPIRE", "h", 0, "FIELDS", 1, "plain") == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "write", slow_after(2, ["RPUSH {b}", "SADD {b}", "HSET {b} N", "ZADD {b} N", "ARSET {b} N"])
 )

@@ -60,6 +60,7 @@ def test_a_node_does_not_start_with_a_protected_database_that_it_lacks() -> None
         load(CommandLine(options=b"maxmemory-protected-databases 1\ncluster-enabled yes\n"))
 
 
+@pytest.mark.slow
 def test_a_cache_evicts_no_job_through_a_failover_and_a_reshard(tmp_path: Path) -> None:
     with Cluster(shards=2, replicas=1, proxy=True, config=CACHE) as cluster:
         cache, queues = (redis.Redis(port=cluster.proxy_port, db=db, socket_timeout=60) for db in (0, 1))

@@ -27,6 +27,7 @@ def is_refused(port):
         return probe.connect_ex(("127.0.0.1", port)) != 0
 
 
+@pytest.mark.slow
 @LEAVING
 def test_a_forwarded_write_gets_its_reply(start_cluster, order):
     cluster = start_cluster(*PATIENCE)
@@ -50,6 +51,7 @@ def test_a_write_that_takes_too_long_ends_with_its_connection(start_cluster):
     assert writer.socket.recv(100) == b""
 
 
+@pytest.mark.slow
 def test_a_shutdown_waits_for_a_worker_to_read_its_jobs(start_cluster):
     cluster = start_cluster("--shutdown-timeout", "600")
     jobs = [b"%d" % number * 100_000 for number in range(100)]

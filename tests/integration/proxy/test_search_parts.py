@@ -57,6 +57,7 @@ def searching(*clients) -> Iterator[None]:
             each.result()
 
 
+@pytest.mark.slow
 def test_each_document_counts_once_while_slots_move(start_cluster):
     cluster = start_cluster(*PATIENT)
     client, source, target = cluster.connect(0), cluster.admins[1], cluster.admins[2]

@@ -38,6 +38,7 @@ def fill(client) -> None:
     assert client.pipeline(*requests) == [b"OK", *[4] * 150]
 
 
+@pytest.mark.slow
 def test_a_reshard_changes_no_ranking_and_ends_no_cursor(cluster, start_single):
     single, client = start_single()(), cluster.connect(3)
     fill(single)

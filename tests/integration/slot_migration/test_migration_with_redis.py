@@ -99,6 +99,7 @@ def fill_and_hold(source: Node) -> None:
         source.client.config_set("rdb-key-save-delay", 10_000)
 
 
+@pytest.mark.slow
 def test_a_migration_is_cancelled(pair: Pair) -> None:
     source, target = pair
     fill_and_hold(source)
@@ -142,6 +143,7 @@ def test_the_source_is_killed(pair: Pair) -> None:
     assert target.task()["state"] == "canceled"
 
 
+@pytest.mark.slow
 def test_the_target_is_killed(pair: Pair) -> None:
     """The source keeps the slot."""
     source, target = pair

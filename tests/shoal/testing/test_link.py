@@ -45,6 +45,7 @@ def running(port: int, directory: Path) -> Iterator[subprocess.Popen[bytes]]:
                 os.killpg(test.pid, signal.SIGKILL)
 
 
+@pytest.mark.slow
 def test_sigkill_leaves_nothing(tmp_path: Path, free_port: Callable[[], int]) -> None:
     with running(free_port(), tmp_path) as test:
         assert test.stdout.readline() == b"ready\n"

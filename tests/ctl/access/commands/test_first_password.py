@@ -35,6 +35,7 @@ def assert_replica_reconnects(port: int, password: str | None) -> None:
         wait_until(lambda: primary.info("replication")["connected_slaves"], "the replica reconnects")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", SERVERS)
 def test_replicas_reconnect_after_a_password_is_set_changed_and_removed(
     ctl: Any, free_run: Callable[[int], int], server: str

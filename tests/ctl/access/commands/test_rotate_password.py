@@ -92,7 +92,7 @@ def test_rotation_survives_a_stopped_node_and_a_failover(ctl: Any, free_run: Cal
     wait_until(lambda: "cluster ok" in ctl("status"), "all replicas follow")
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_rotation_follows_all_nodes_to_new_addresses(ctl: Any, free_run: Callable[[int], int]) -> None:
     first = free_run(4)
     ports = create(ctl, first, "--replicas", "0", nodes=2)

@@ -126,6 +126,7 @@ def test_a_primary_that_restarts_from_its_rdb_needs_no_snapshot(follow: Follow) 
     assert not it.events("snapshot")
 
 
+@pytest.mark.slow
 def test_writes_that_a_failover_loses_exist_only_before_it(follow: Follow) -> None:
     it = follow(replicas=1)
     primary, replica = it.cluster.nodes
@@ -210,6 +211,7 @@ def test_it_outlives_its_only_seed(follow: Follow, server: str) -> None:
     assert not it.events("snapshot")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", slow_after(1, ["shoal", *PEERS]))
 def test_its_link_is_not_taken_for_a_replica(follow: Follow, server: str) -> None:
     it = follow(replicas=1, server=server)
@@ -275,6 +277,7 @@ def test_a_setting_that_a_replay_depends_on_causes_a_backup(follow: Follow) -> N
     wait_until(lambda: len(it.events("backup")) == 2)
 
 
+@pytest.mark.slow
 def test_sigterm_puts_the_last_write_into_the_store(
     follow: Follow, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -295,6 +298,7 @@ def test_sigterm_puts_the_last_write_into_the_store(
     it.expect(2, last_ms)
 
 
+@pytest.mark.slow
 def test_a_full_disk_ends_it_and_the_next_run_continues(follow: Follow) -> None:
     it = follow()
     resource.prlimit(it.archiver.process.pid, resource.RLIMIT_FSIZE, (50_000, 50_000))

@@ -88,6 +88,7 @@ def test_compactions_are_said_to_be_missing(ctl, cluster, archiver):
         assert "compaction rule" in ctl("history", str(archiver.folder), "--key", key)
 
 
+@pytest.mark.slow
 def test_the_printed_command_restores_only_that_key(ctl, cluster, archiver):
     key, similar = b"{k}\xff\x1b[2J'*\n", b"{k}\xff\x1b[2J'similar\n"
     node = cluster.primary_of("k")

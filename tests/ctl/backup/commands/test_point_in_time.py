@@ -300,6 +300,7 @@ def test_valkeys_snapshot_has_half_an_import(tmp_path: Path, target: Cluster, re
     assert content(target, 2) == {"b": "1 2"}
 
 
+@pytest.mark.slow
 def test_a_slot_is_half_moved(tmp_path: Path, target: Cluster, restore: Restore) -> None:
     with two_shards() as cluster, archived(cluster, tmp_path) as source:
         home, away = cluster.primary_of("b"), cluster.primary_of("a")
@@ -561,6 +562,7 @@ def test_modules_and_renamed_commands(tmp_path: Path, target: Cluster, restore: 
     assert content(target) == {"a": "marked", "b": "1"}
 
 
+@pytest.mark.slow
 def test_a_replay_that_cannot_finish_leaves_nothing(
     source: Source, target: Cluster, restore: Restore, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -197,6 +197,7 @@ def test_functions_are_backed_up_and_restored(source: Any, without_functions: An
     assert libraries(target) == ["greetings"] * 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["live", "file"])
 def test_functions_are_imported(server: Redis, without_functions: Any, way: str) -> None:
     server.function_load(CODE)
@@ -381,6 +382,7 @@ def test_a_cluster_is_imported(source: Any, target: Any) -> None:
     assert "the same cluster" in said
 
 
+@pytest.mark.slow
 def test_files_are_imported(server: Redis, target: Any, tmp_path: Path) -> None:
     directory = Path(str(server.config_get("dir")["dir"]))
     server.save()

@@ -179,6 +179,7 @@ def test_a_plan_is_written_and_applied_once(made: Any, tmp_path: Path) -> None:
     made("rebalance", "--yes", "--threshold", "0")
 
 
+@pytest.mark.slow
 def test_slots_are_evened_out_by_keys(made: Any) -> None:
     """Four hundred keys in three slots of one node: one of them goes to each of the others."""
     first, *_ = ports(made)

@@ -45,6 +45,7 @@ def clocks(tmp_path: Path) -> Clocks:
     return Clocks(tmp_path)
 
 
+@pytest.mark.slow
 def test_keys_are_neither_moved_nor_restored_to_a_primary_that_is_ahead(
     ctl: Any, create: Create, clocks: Clocks, tmp_path: Path
 ) -> None:
@@ -65,6 +66,7 @@ def test_keys_are_neither_moved_nor_restored_to_a_primary_that_is_ahead(
     ctl("remove-node", str(ahead), "--yes")
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_ahead_is_promoted_only_by_force(ctl: Any, create: Create, clocks: Clocks) -> None:
     port = create(2, 1, clocks.option)
     clocks.set(port + 1, HOUR_S)

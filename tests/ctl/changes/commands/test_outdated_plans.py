@@ -35,6 +35,7 @@ def primary(watched: Any, free_run: Callable[[int], int]) -> int:
     return port
 
 
+@pytest.mark.slow
 def test_a_joining_node_is_compared_when_it_joins(ctl: Any, create: Create, tmp_path: Path) -> None:
     port, plan = create(2, 0), str(tmp_path / "plan")
     ctl("add-node", "--out", plan)

@@ -35,6 +35,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_a_dry_run_has_the_nodes_check_the_values(ctl: Any, create: Create, server: str) -> None:
     port = create(1, 0, "--server", server if server == "shoal" else program(server))
@@ -95,6 +96,7 @@ def test_a_saved_repair_reports_what_is_left(ctl: Any, create: Create, tmp_path:
     assert "with different values" in ctl("apply", plan, "--yes", status=1)
 
 
+@pytest.mark.slow
 def test_a_node_that_was_started_by_hand_does_not_pass_for_stopped(ctl: Any, create: Create) -> None:
     port = create(1, 0)
     ctl("stop")
@@ -741,6 +743,7 @@ def test_a_reshard_names_a_receiver_whose_save_points_are_hidden(ctl: Any, creat
     assert "was not saved" in ctl("reshard", f"--from={port + 1}", f"--to={port}", "--slots=1", "--yes")
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any, create: Create) -> None:
     port = create(3, 0)
@@ -758,6 +761,7 @@ def test_a_primary_keeps_its_file_until_the_other_receivers_have_saved(ctl: Any,
     assert b"kept" in b"".join(dump.read_bytes() for dump in dumps)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("server", "late"),
     [

@@ -276,6 +276,7 @@ def test_a_paused_search_tells_two_moves_of_a_slot_apart(ours: Page, monkeypatch
     assert found == names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", slow_after(1, SERVERS[:2]))
 def test_a_dead_shard_is_reported_and_scanned_after_its_failover(server: str) -> None:
     config = {**CONFIG, "cluster-replica-no-failover": "yes"}  # the test decides when the shard returns

@@ -72,6 +72,7 @@ def slots_of(ctl: Any) -> list[int]:
     return [node["slot_count"] for node in sorted(ctl.json("nodes"), key=lambda node: node["address"])]
 
 
+@pytest.mark.slow
 def test_slots_are_moved_after_a_plan_preview(small: Any, page: Any) -> None:
     before, first, last = slots_of(small), address_of(small, 0), address_of(small, -1)
     page.choose(slots="100", to=last, **{"from": first})

@@ -140,6 +140,7 @@ def test_links_lead_to_keys_and_back(data: Any, browser: Any, start: Any) -> Non
     assert browser.run("return document.documentElement.scrollWidth") == 360
 
 
+@pytest.mark.slow
 def test_edits_are_previewed_and_confirmed(cluster: Cluster, data: Any, browser: Any, start: Any) -> None:
     original = b"\n\xff\r\n\\x41" + bytes(60_000)
     data.set("k", original, ex=5000)

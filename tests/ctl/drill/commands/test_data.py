@@ -32,6 +32,7 @@ def drill(ctl: Any) -> Any:
     return type(ctl)(ctl.directory, "drill")
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode  # the file is a snapshot, without an AOF
 @pytest.mark.parametrize(
     ("verb", "replicas"),

@@ -27,6 +27,7 @@ DRILL = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shards", "replicas", "voters"), [(1, 2, 3), pytest.param(3, 1, 5, marks=pytest.mark.slow)]
 )

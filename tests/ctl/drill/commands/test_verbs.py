@@ -253,6 +253,7 @@ def test_a_later_wait_is_not_taken_for_the_fail_over(shoal: Drills, replica: Red
     assert [each["at_ms"] for each in report["timeline"] if each["kind"] == "gap"] == [hurt["end_ms"]]
 
 
+@pytest.mark.slow
 def test_sentinels_are_drilled_with_the_same_report(watched: Drills, hold: Hold) -> None:
     async def fail_over_once_noticed(records: DrillRecords) -> None:
         await clients_get(records, "connection refused")
@@ -290,6 +291,7 @@ def test_sentinels_are_drilled_by_commands_of_the_operator(
     assert "told to clients" in milestones(report)
 
 
+@pytest.mark.slow
 def test_partition_reports_lost_writes_acknowledged_by_the_minority(cache: Drills, hold: Hold) -> None:
     """A cache's primary goes on until it notices the cut; the drill must see that, or it sees nothing."""
     cut_ms = 0.0
@@ -370,6 +372,7 @@ def test_invalid_options_are_rejected_before_the_drill_starts(shoal: Drills) -> 
     assert "--fault-command and --heal-command" in shoal("kill", "--addr", where, "--yes", status=2)
 
 
+@pytest.mark.slow
 def test_ctrl_c_heals_first_and_then_reports(shoal: Drills, tmp_path: Path) -> None:
     history = str(tmp_path / "history")
     args = ["drill", "partition", "--duration", "60", "--history", history, *QUICK]

@@ -28,6 +28,7 @@ def strict(tmp_path: Path) -> str:
     return str(script)
 
 
+@pytest.mark.slow
 def test_it_starts_and_its_files_fit_a_server_without_the_directive(
     ctl: Any, create: Create, strict: str, redis_server_path: str
 ) -> None:

@@ -63,6 +63,7 @@ def errors_of(*verbs: Verb) -> list[str]:
     return errors
 
 
+@pytest.mark.slow
 def test_only_one_cluster_gets_a_proxy_port(ctl: Any, other: Any, free_run: Callable[[int], int]) -> None:
     port = free_run(3)
     in_use = f"the proxy port {port} is in use"

@@ -37,6 +37,7 @@ def ctl_forks() -> None:
     """How ctl itself starts nodes is tested here."""
 
 
+@pytest.mark.slow
 def test_ctl_creates_a_cluster(ctl: Any, free_run: Callable[[int], int], tmp_path: Path) -> None:
     shape = f"--nodes 2 --replicas 1 --base-port {free_run(2)}".split()
     with begun(ctl, "create", *shape, LD_PRELOAD=preloaded(SHORT_STAT, tmp_path)) as verb:

@@ -206,7 +206,7 @@ def test_a_node_for_a_cluster_of_redis_needs_the_directive(ctl: Any, create: Cre
     assert send(new, "DBSIZE") == 1
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.needs(REDIS)
 def test_a_cluster_moves_to_redis_by_choice_and_returns_protected(ctl: Any, create: Create) -> None:
     port = create(2, 1, "--password", PASSWORD)

@@ -208,6 +208,7 @@ def test_too_few_descriptors_are_reported_before_anything_starts(ctl: Any) -> No
     assert not ctl.directory.exists()
 
 
+@pytest.mark.slow
 def test_nodes_join_in_waves(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:

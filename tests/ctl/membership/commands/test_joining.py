@@ -131,6 +131,7 @@ def test_members_must_hear_a_joining_node_on_the_bus(
     wait_until(lambda: len(ctl.json("status")["nodes"]) == 3, "it is forgotten")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("server", "directive"),
     [

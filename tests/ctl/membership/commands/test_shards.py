@@ -16,6 +16,7 @@ def sizes(status: dict[str, Any]) -> list[tuple[int, int]]:
     return sorted((n["slot_count"], replicas[n["id"]]) for n in status["nodes"] if n["role"] == "primary")
 
 
+@pytest.mark.slow
 def test_a_repeated_command_finishes_the_shard_that_it_began(ctl: Any, create: Callable[..., int]) -> None:
     first = create(4, 1)
     ctl("add-node", "--yes")

@@ -230,6 +230,7 @@ def test_stray_keys_go_to_their_owner_unless_values_conflict(broken: Broken) -> 
     assert broken.codes() == set()
 
 
+@pytest.mark.slow
 def test_strays_are_found_among_many_keys_too(broken: Broken, monkeypatch: pytest.MonkeyPatch) -> None:
     """Those are counted slot by slot, where few are listed."""
     monkeypatch.setattr(inspection, "FEW_KEYS", 0)

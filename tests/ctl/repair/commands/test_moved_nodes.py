@@ -73,6 +73,7 @@ def test_fix_repairs_a_cluster_whose_nodes_have_all_moved(
     assert_served(addresses)
 
 
+@pytest.mark.slow
 def test_a_node_that_the_others_have_found_learns_its_own_address(
     ctl: Any, create: Callable[..., int]
 ) -> None:

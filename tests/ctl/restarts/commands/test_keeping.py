@@ -80,6 +80,7 @@ def test_stop_saves_users_and_settings_and_keeps_manual_edits(
     assert node(port).config_get("timeout")["timeout"] == "77"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 @pytest.mark.parametrize("saved_by", ["set-config", "CONFIG REWRITE", "ACL SAVE"])
 def test_what_a_node_has_saved_does_not_undo_later_changes(
@@ -494,6 +495,7 @@ def test_a_restore_names_users_whom_the_cluster_lacks(
     assert "These are missing or different here: alice." in ctl("restore", backup, "--dry-run")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["RESETSTAT", "LOAD", "another node", "in the file"])
 def test_a_user_deleted_beside_an_acl_file_stays_deleted(
     ctl: Any, free_run: Callable[[int], int], node: Callable[..., Any], how: str
@@ -670,6 +672,7 @@ def test_a_drill_by_commands_warns_of_unsaved_users(ctl: Any, create: Create) ->
         assert "deleted users may return" in " ".join(said.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["kill --duration 0.1", "restart-rolling"])
 def test_a_drill_by_commands_keeps_users_and_settings(
     ctl: Any, create: Create, redis_server_path: str, kind: str

@@ -86,6 +86,7 @@ def test_resume_reports_another_data_file(ctl: Any, upgrade: Upgrade, port: int,
     ctl(*resume, "--accept-data")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("remedy", ["import", "restart"])
 def test_a_node_that_has_evicted_is_not_restarted_again(
     ctl: Any, upgrade: Upgrade, port: int, tmp_path: Path, remedy: str
@@ -107,6 +108,7 @@ def test_a_node_that_has_evicted_is_not_restarted_again(
     assert send(port, "EXISTS large")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ttl", ["PERSIST a", "EXPIRE a 86400"])
 @pytest.mark.parametrize("has_data", [False, True])
 def test_another_directory_must_have_the_data(
@@ -135,6 +137,7 @@ def test_lost_keys_with_a_long_ttl_stop_the_upgrade(ctl: Any, upgrade: Upgrade, 
     assert "may lack data" in upgrade(f"$(rm {ctl.directory}/{port}/dump.rdb)")
 
 
+@pytest.mark.slow
 def test_keys_that_expire_after_the_restart_are_not_missed(upgrade: Upgrade, port: int) -> None:
     send(port, *(f"SET {number} x EX 86400" for number in range(12)))
     cli = f"{program('redis-cli')} -p {port}"
@@ -142,6 +145,7 @@ def test_keys_that_expire_after_the_restart_are_not_missed(upgrade: Upgrade, por
     upgrade("", f"for key in $(seq 0 9); do {expire}; done", status=0)
 
 
+@pytest.mark.slow
 @ON_SHOAL
 @pytest.mark.parametrize(
     ("appendonly", "files"),

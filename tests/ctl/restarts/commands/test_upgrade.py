@@ -85,6 +85,7 @@ def servers(ctl: Any) -> Counter[str]:
     return Counter((node["server"] or "none").split()[0] for node in ctl.json("status")["nodes"])
 
 
+@pytest.mark.slow
 def test_from_redis_to_shoal_and_back(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
@@ -191,6 +192,7 @@ def test_another_node_that_dies_is_named_and_the_new_version_is_not_blamed(
     assert "already, and will be restarted anyway" in ctl("upgrade", "--server", "shoal", "--dry-run")
 
 
+@pytest.mark.slow
 def test_data_that_the_new_server_cannot_read_is_reported_up_front(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str
 ) -> None:
@@ -223,6 +225,7 @@ def test_a_lone_node_loads_its_files_and_a_replica_resyncs(ctl: Any, free_run: C
     assert servers(ctl) == {"valkey": 2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["resume", pytest.param("rollback", marks=pytest.mark.slow)])
 def test_a_ctl_that_is_killed_with_a_node_down(
     ctl: Any, free_run: Callable[[int], int], redis_server_path: str, way: str

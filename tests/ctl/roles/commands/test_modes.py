@@ -254,7 +254,7 @@ def test_a_cache_is_converted_and_back_and_restarts_keep_the_mode(ctl, start):
             ctl("start")
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.needs(REDIS)
 def test_moving_out_converts_the_cluster_and_says_so(ctl, start):
     port = start(3, 2)

@@ -74,6 +74,7 @@ def test_a_replica_that_only_lags_is_not_compared(ctl: Any, create: Create) -> N
     send(port + 1, "CLIENT UNPAUSE")
 
 
+@pytest.mark.slow
 def test_a_restart_does_not_hide_a_skipped_write(ctl: Any, create: Create, tmp_path: Path) -> None:
     port = create(2, 1, "--server", program("redis-server"))
     skip_unnoticed(ctl, port, MANY_KEYS)

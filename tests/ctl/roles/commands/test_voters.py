@@ -75,6 +75,7 @@ def test_contradictory_options(ctl: Any, arguments: str, text: str) -> None:
     assert text in ctl(*arguments.split(), status=2)
 
 
+@pytest.mark.slow
 def test_witnesses_come_and_go(ctl: Any) -> None:
     with Cluster(shards=2, joined=False, config={"cluster-node-timeout": 15_000}) as cluster:
         primary, replica, witness, other = cluster.nodes

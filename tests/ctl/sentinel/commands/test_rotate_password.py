@@ -123,7 +123,7 @@ def test_rotation_is_stopped_resumed_and_rolled_back(
     assert not problems(watched)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.parametrize("server", SERVERS)
 def test_only_the_sentinels_password_is_rotated(
     watched: Any, free_run: Callable[[int], int], server: str

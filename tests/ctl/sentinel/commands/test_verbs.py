@@ -160,6 +160,7 @@ def lonely_sentinel(redis_server_path: str, free_port: Callable[[], int], tmp_pa
     process.wait()
 
 
+@pytest.mark.slow
 def test_replicas_and_sentinels_are_added_and_removed(
     watched: Any, free_run: Callable[[int], int], start_redis: Callable[..., Any], lonely_sentinel: str
 ) -> None:

@@ -106,7 +106,7 @@ def test_a_loss_fails_once(ctl: Any, create: Create, verb: str, slots: str) -> N
     assert_recoverable(ctl, port + (verb == "resume"), copy)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_a_removal_notices_a_restart_while_it_runs(ctl: Any, create: Create) -> None:
     port = filled(create)

@@ -42,7 +42,7 @@ def test_a_last_slot_leaves_after_the_other_keys(
     assert send(port if other_slot == "closed" else port + 1, "GET a") == "kept"
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_a_rollback_empties_no_node_with_other_keys(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -92,7 +92,7 @@ def test_the_keys_nearest_to_expiry_are_evicted_first(count):
     assert sum(number in soon for number in evicted) > 0.97 * len(evicted)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.parametrize("tag", [b"", b"{tag}"], ids=["all slots", "one hash tag"])
 @pytest.mark.parametrize("count", [500, 40_000])
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"])

@@ -142,7 +142,7 @@ async def test_stored_files_are_fetched_once_and_cleaned_up(tmp_path: Path) -> N
         await restorable(folder)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.parametrize("on_existing", ["skip", "refuse"])
 async def test_a_store_need_not_replace_any_file(tmp_path: Path, on_existing: str) -> None:
     store = DirectoryStore(root=tmp_path / "store", on_existing=on_existing)

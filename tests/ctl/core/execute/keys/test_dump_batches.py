@@ -106,6 +106,7 @@ def test_an_import_notices_evictions_under_a_passing_limit(
     assert "evicted" in ctl("import", full.address, "--scan", "--yes", status=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [
