@@ -27,7 +27,7 @@ jobs:
           - guarantees
           - costly
           - sanitize
-          - sanitize tests/integration/proxy tests/random
+          - sanitize tests/compat tests/random tests/integration/proxy
           - slow tests/ctl
           - slow tests/integration
           - slow tests/whole
@@ -54,6 +54,7 @@ jobs:
       - name: Run
         env:
           LANE: ${{ matrix.lane }}
+          SANITIZERS: ${{ startsWith(matrix.lane, 'sanitize tests') && 'address' || '' }}  # those tests have no workers
         # The clone and the default home belong to the runner's user, so git and pip would distrust them.
         run: |
           git config --system --add safe.directory '*'

@@ -70,15 +70,11 @@ RUNS: dict[Allocator, list[str]] = {
 that the clients keep their speed.
 """
 NODE_RUN = [
-    "tests/compat",
-    "tests/random/test_copies.py",
+    "tests/random/test_copies.py::test_copies_are_equal_when",
     "tests/random/test_proxy.py",
     "tests/random/test_replies.py",
-    "tests/integration/proxy/test_hang_ups.py",
-    "tests/integration/proxy/test_links.py",
     "tests/integration/proxy/test_messages.py",
     "tests/integration/proxy/test_requests.py",
-    "tests/integration/proxy/test_scripts.py",
     "tests/integration/proxy/test_transactions.py",
     "tests/integration/cluster/test_bus_messages.py",
     "tests/integration/engine/test_compression.py::test_every_command_sees_the_plain_string",
