@@ -48,6 +48,7 @@ def test_the_timer_runs_a_backup(cluster: str, root: Path, tmp_path: Path) -> No
     assert "test restore" in run(words[0], str(tmp_path / "b"), *words[2:], SHOAL_ADDR=cluster)
 
 
+@pytest.mark.slow
 def test_the_cron_job_runs_a_backup(cluster: str, root: Path, tmp_path: Path) -> None:
     text = (root / "deploy" / "kubernetes" / "backup.yaml").read_text()
     _, job = yaml.safe_load_all(text)

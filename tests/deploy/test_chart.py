@@ -141,6 +141,7 @@ def test_a_directive_can_have_several_arguments() -> None:
     assert options[-3:] == [b"rename-command FLUSHALL EMPTY", b'save ""', b"user app on >secret ~app:* +@all"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["a$$b", "$(POD_NAME)", "$$(POD_NAME)", "$$$", "$(UNKNOWN)$", "%v{{x}}"])
 def test_dollar_signs_stay_as_typed_only_in_credentials(text: str) -> None:
     config = {f"user {text}": f"on >{text}", "masteruser": text, "syslog-ident": "$(POD_NAME)"}
@@ -374,6 +375,7 @@ def test_helm_deletes_pods_only_after_they_have_left_the_cluster(namespace: Name
     assert namespace.get("statefulset/shoal")["spec"]["replicas"] == 1
 
 
+@pytest.mark.slow
 def test_neither_a_low_pod_count_nor_an_adoption_deletes_members(namespace: Namespace) -> None:
     values = "password=x,replicas=0"
     namespace.kubectl("run", "shoal-1", "--image=shoal")

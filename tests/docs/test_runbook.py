@@ -359,6 +359,7 @@ def test_nodes_with_new_addresses_find_each_other(three: Cluster, recipe: Run) -
     assert_serves(three, b"kept")
 
 
+@pytest.mark.slow
 @runs("ShoalNodeDown")
 def test_the_autopilot_is_paused(cluster: Cluster, recipe: Run, shell: Run) -> None:
     recipe(cluster)
@@ -415,6 +416,7 @@ def test_a_snapshot_unblocks_writes(cluster: Cluster, recipe: Run) -> None:
     assert_serves(cluster, None)
 
 
+@pytest.mark.slow
 @runs("ShoalReplicaNotLinked")
 def test_a_replica_without_a_link_is_named(three: Cluster, recipe: Run) -> None:
     primary, replica = three.primary_of("a"), three.replicas_of("a")[0]
@@ -425,6 +427,7 @@ def test_a_replica_without_a_link_is_named(three: Cluster, recipe: Run) -> None:
     assert re.search(rf"{replica.address}.* link", recipe(three))
 
 
+@pytest.mark.slow
 @runs("ShoalFullSynchronisations")
 def test_a_larger_backlog_bridges_a_disconnection(three: Cluster, recipe: Run) -> None:
     primary = three.primary_of("a")
@@ -497,6 +500,7 @@ def test_the_lag_grows_while_the_store_or_the_archiver_is_down(
     assert not lags_s()
 
 
+@pytest.mark.slow
 @runs("ShoalConnectionsRejected")
 def test_a_higher_limit_admits_the_clients(cluster: Cluster, recipe: Run) -> None:
     node = cluster.nodes[0]

@@ -180,6 +180,7 @@ def test_a_dependency_that_cannot_be_installed_is_named(
     assert logged in log.read_text()
 
 
+@pytest.mark.slow
 def test_an_index_that_does_not_answer_is_not_blamed_on_a_version(
     project: Project, free_port: Callable[[], int]
 ) -> None:

@@ -28,6 +28,7 @@ def test_doctor_runs_its_checklist_on_a_fresh_cluster(made: Any, owner: Redis) -
     assert not {"version-mix", "unreachable", "no-replica", "open-to-network"} & set(codes)
 
 
+@pytest.mark.slow
 def test_big_and_hot_keys_are_found_and_sampling_is_bounded(made: Any, owner: Redis) -> None:
     owner.config_set("maxmemory-policy", "allkeys-lfu")
     owner.config_set("lfu-log-factor", "0")

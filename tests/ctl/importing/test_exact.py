@@ -156,6 +156,7 @@ def test_a_new_key_does_not_change_one_of_the_cluster(source: Side, target: Side
     assert target.call("GET", "own") == b"5"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--replace",), ("--scan",)])
 def test_keys_that_clients_create_meanwhile_are_their_own(
     options: tuple[str], source: Side, target: Side

@@ -148,6 +148,7 @@ def test_old_keys_stay_until_the_new_ones_have_arrived(
 # --- partial resyncs
 
 
+@pytest.mark.slow
 def test_a_stall_needs_no_new_copy(source: Side, target: Side) -> None:
     """It outlasts the lease of ctl's lock, and the cluster closes ctl's idle connections meanwhile."""
     run(source, "SELECT 1", "INCR count", "SELECT 0")
@@ -453,6 +454,7 @@ def test_a_node_repairs_a_file_with_a_saved_import_mode() -> None:
 # --- sources without replication
 
 
+@pytest.mark.slow
 def test_notifications_are_followed_and_a_gap_is_scanned_again(source: Side, target: Side) -> None:
     run(source, "MSET a 1 b 2 gap 3", "XADD s 1-1 f v", "XGROUP CREATE s g 0")
     assert "--scan" in imported(source, target, "--live", *HOSTED[1:], status=1)["hint"]

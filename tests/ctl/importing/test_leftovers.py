@@ -65,6 +65,7 @@ def values(target: Side) -> list[bytes | None]:
     return [target.call("GET", key) for key in ("a", "count")]
 
 
+@pytest.mark.slow
 def test_a_name_that_the_import_has_deleted_is_free(source: Side, target: Side) -> None:
     run(source, "RPUSH popped x", "MSET {r}old 1 back 1")
     with Import(source.address, target, "--live") as running:
@@ -234,6 +235,7 @@ def test_a_flushed_slot_is_not_followed(target: Side) -> None:
         assert "--leftovers" in imported(source, target, *CUTOVER, status=1)["hint"]
 
 
+@pytest.mark.slow
 def test_a_second_cutover_revives_no_key(source: Side, target: Side) -> None:
     assert "no journal" in imported(source, target, *CUTOVER, "--leftovers", "remove", status=1)["error"]
     imported(source, target, "--cutover")

@@ -142,6 +142,7 @@ def test_a_scan_notices_that_its_primary_has_been_a_replica(
         )
 
 
+@pytest.mark.slow
 def test_a_live_scan_stops_at_a_flush_in_a_full_sync(target: Side) -> None:
     with (
         replicated("shoal") as (primary, replica),
@@ -200,6 +201,7 @@ def before_the_pause(monkeypatch: pytest.MonkeyPatch, event: Callable[[], object
     monkeypatch.setattr(live.SyncSession, "_close_source", later)
 
 
+@pytest.mark.slow
 def test_leftovers_are_saved_before_they_are_removed(
     small_redis: Side, target: Side, ctl: Any, tmp_path: Path
 ) -> None:

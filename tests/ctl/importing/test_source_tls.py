@@ -116,6 +116,7 @@ def test_only_the_cluster_uses_tls(
     assert "leave --source-tls" in ctl("verify", plain.nodes[0].address, "--source-tls", *into, status=3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["import", "verify"])
 def test_a_failure_names_the_side_and_the_option(
     ctl: Any, source: Node, into: list[str], provider: Path, verb: str

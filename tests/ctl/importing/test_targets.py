@@ -392,6 +392,7 @@ def test_a_filter_that_splits_a_compaction_rule_is_reported(source: Side, target
     ctl(*command, "--live", "--dry-run")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_known", [False, True])
 @pytest.mark.parametrize("end", ["expires", "is deleted"])
 def test_a_key_that_a_client_no_longer_has_is_no_conflict(

@@ -225,6 +225,7 @@ def test_documents_stop_words_and_open_buckets_are_compared(
     assert found(verify, name) == {"{s}out": "value", "words": "definition"}
 
 
+@pytest.mark.slow
 def test_an_index_differs_in_a_phonetic_field(verify: Verify, source: Node, cluster: Cluster) -> None:
     for port, option in ((source.port, ""), (cluster.proxy_port, "PHONETIC dm:en")):
         send(port, f"FT.CREATE same SCHEMA t TEXT PHONETIC dm:en; FT.CREATE i SCHEMA a-b TEXT {option}")
@@ -317,6 +318,7 @@ def counting(server: Server, key: str) -> Iterator[None]:
         thread.join()
 
 
+@pytest.mark.slow
 def test_replicas_are_compared_under_writes(verify: Verify, cluster: Cluster) -> None:
     send(cluster.proxy_port, f"{planted(0)}; SELECT 3; SET other 1")
     with counting(cluster.primary_of("hot"), "hot"):
@@ -424,6 +426,7 @@ async def test_no_key_escapes_while_a_source_cluster_changes(cluster: Cluster, c
     assert sorted(each.name.decode() for each in report.differences) == sorted(keys)
 
 
+@pytest.mark.slow
 def test_databases_may_alternate_in_a_file(
     ctl: Any, verify: Verify, cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -35,6 +35,7 @@ def test_compressed_strings_fit_again_only_where_they_are_compressed(ctl: Any, f
     assert (second.dbsize(), second.info()["evicted_keys"]) == (25_000, 0)
 
 
+@pytest.mark.slow
 def test_a_nearly_full_cache_is_restored(ctl: Any, free_run, tmp_path) -> None:
     ctl("create", "--nodes", "1", "--replicas", "0", "--base-port", str(free_run(1)))
     client = Redis(port=ctl.cluster.nodes[0].port)

@@ -166,6 +166,7 @@ def test_one_nodes_answer_does_not_pass_for_the_clusters(shell, cluster):
     assert (result.stdout, result.stderr.count(" only ")) == ("0\n0\n", 1)
 
 
+@pytest.mark.slow
 def test_a_script_does_not_count_one_shard_for_the_cluster(shell, cluster):
     node, count = cluster.primary_of("a"), "return redis.call('DB'..'SIZE')"
     is_shoal = b"shoal_version:" in node.call("INFO", "server")

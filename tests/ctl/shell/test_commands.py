@@ -158,6 +158,7 @@ def test_help_lists_the_options_of_search(shell, shoal_node, command, option):
     assert option in shell(shoal_node.url, "HELP", command).stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", [b"# note\rDEL k\r", b"DEL other\rGET k\r", b'DEL "other"\rGET "k"'])
 def test_lines_that_end_in_a_carriage_return_are_refused(shell, shoal_node, script):
     shell(shoal_node.url, typed=b'SET k "a\rb"\r\n')

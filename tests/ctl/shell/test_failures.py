@@ -198,6 +198,7 @@ def test_a_session_sends_nothing_to_another_single_server(piped, line):
         assert node.call("GET", "k") == b"other"
 
 
+@pytest.mark.slow
 def test_a_session_at_a_proxy_port_keeps_to_its_cluster(piped, free_port):
     config = {"cluster-proxy-port": (port := free_port())}
 

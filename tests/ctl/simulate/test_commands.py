@@ -128,6 +128,7 @@ def test_what_cannot_recover_is_named(simulate: Any, arguments: str, codes: list
     assert simulate(f"--nodes 6 {arguments} --duration 5")["recovered_ms"] >= 5000
 
 
+@pytest.mark.slow
 def test_the_last_node_in_sync_takes_over(simulate: Any) -> None:
     document = simulate(f"--nodes 9 --replicas 2 {DURABLE} --kill 7000,7003", status=1)
     assert obstacles(document) == ["too-few-replicas", None, None]

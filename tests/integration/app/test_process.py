@@ -66,11 +66,13 @@ class TestCommand:
             if _alive(pid):
                 os.kill(pid, signal.SIGKILL)
 
+    @pytest.mark.slow
     def test_too_few_open_files(self, start_node):
         node = start_node(limit=20)
         assert node.exit_status() == 1
         assert "is not enough for the server to start" in node.logged()
 
+    @pytest.mark.slow
     def test_too_few_open_files_for_the_workers(self, start_node):
         node = start_node("--worker-threads", "64", limit=100)
         assert node.exit_status() == 1
@@ -88,6 +90,7 @@ class TestCommand:
         assert f"maxclients has been reduced to {88 - reserved}" in node.logged()
         assert node.connect().call("CONFIG", "GET", "maxclients") == [b"maxclients", b"%d" % (88 - reserved)]
 
+    @pytest.mark.slow
     def test_a_full_node_stays_within_its_open_files(self, ready_node):
         node = ready_node("--maxclients", "56", limit=100)
         clients = [node.connect() for _ in range(56)]

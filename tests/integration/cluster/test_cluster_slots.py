@@ -110,6 +110,7 @@ def test_clusterscan_needs_a_cluster(ready_node: Callable[..., Any]) -> None:
     assert "cluster support disabled" in call(connect(ready_node()), "CLUSTERSCAN", "0")
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_a_scan_goes_through_a_mixed_cluster(new_cluster: Callable[..., Cluster]) -> None:
     """A slot moves between two steps: its new owner begins it anew, since it hashes otherwise."""

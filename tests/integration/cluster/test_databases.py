@@ -210,6 +210,7 @@ def test_keys_of_an_open_slot_are_looked_for_in_their_database(pair: tuple[int, 
     assert replies[0] == replies[1] == ["of 1", "AskError", "TryAgainError", "TryAgainError", "of 1"]
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("ours_follows", [True, False])
 def test_replicas_of_each_other_have_all_databases(mixed: Cluster, ours_follows: bool) -> None:

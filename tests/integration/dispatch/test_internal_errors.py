@@ -128,6 +128,7 @@ def test_the_changes_of_a_half_done_command_are_propagated(subject: Subject, req
     assert subject.replica.call("PEXPIRETIME", "c") == subject.other.call("PEXPIRETIME", "c") > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("threads", [False, True], ids=["main thread", "workers"])
 @pytest.mark.parametrize(
     ("requests", "spared", "replies"),

@@ -42,6 +42,7 @@ def let_timers_and_cron_run(client: Any) -> None:
     assert client.call("WAIT", 99, 1100) < 99
 
 
+@pytest.mark.slow
 def test_waits_outlast_a_step_forwards(set_clock, command_starter):
     node = command_starter.start_ready()
     client = node.connect()
@@ -115,6 +116,7 @@ def _subscribers(client: Any) -> bytes:
     return listed
 
 
+@pytest.mark.slow
 def test_an_idle_client_is_closed_after_a_step_backwards(set_clock, command_starter):
     node = command_starter.start_ready()
     idle = node.connect()
@@ -124,6 +126,7 @@ def test_an_idle_client_is_closed_after_a_step_backwards(set_clock, command_star
     assert idle.is_closed()
 
 
+@pytest.mark.slow
 def test_replication_does_not_notice_steps(set_clock, command_starter):
     patient = ("--repl-timeout", str(HOUR_S), "--repl-diskless-sync-delay", "0")
     primary = command_starter.start_ready(*patient, "--repl-ping-replica-period", str(HOUR_S))

@@ -235,6 +235,7 @@ def assert_fits_without_the_directive(client: redis.Redis) -> None:
     assert not client.info()["compression_running"]
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("file", slow_after(2, ["RDB", "increment", "RDB base", "base of commands"]))
 def test_a_restart_without_the_directive_evicts_nothing(file: str) -> None:
@@ -257,6 +258,7 @@ def test_a_restart_without_the_directive_evicts_nothing(file: str) -> None:
         assert "compressed_strings" not in connect(node).info()
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_without_the_directive_a_sync_fits_and_a_move_loses_nothing(new_cluster) -> None:
     cluster = new_cluster(1, ON)
@@ -354,6 +356,7 @@ def test_restore_compresses_a_long_string_at_once_under_lru() -> None:
         assert size < len(page) / 2
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("way", slow_after(1, ["alone", "among reads", "in scripts"]))
 def test_restores_wait_for_a_better_dictionary(way: str) -> None:
@@ -412,6 +415,7 @@ def test_restores_do_not_wait_in_a_cache_that_evicts_anyway() -> None:
         assert max(after - before for before, after in pairwise(work_ms)) < 100
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_an_import_that_cannot_fit_stops_waiting_and_fails(new_cluster) -> None:
     cluster = new_cluster(1, ON)
@@ -490,6 +494,7 @@ def test_a_promoted_replica_compresses_what_a_load_would(write: tuple) -> None:
         assert_promotion_evicts_nothing(replica, primary)
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("restarts", slow_after(1, [False, True]))
 def test_a_replica_that_has_loaded_strings_plain_compresses_them_when_it_must(restarts) -> None:
@@ -543,6 +548,7 @@ def test_a_promoted_replica_compresses_edited_strings_later_too(event: str) -> N
             assert_fits(replica, 2000)
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_a_restart_compresses_strings_that_fit_plain_only_until_the_index_is_built() -> None:
     with Node(config=ON | {"appendonly": "yes"}) as node:
@@ -581,6 +587,7 @@ SHRINKING = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("kind", slow_after(2, SHRINKING))
 def test_a_promoted_replica_takes_the_encodings_that_a_load_would(kind: str) -> None:

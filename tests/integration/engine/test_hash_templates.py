@@ -79,6 +79,7 @@ def size_of_keys(call):
     return call("EVAL", total, 1, "{b}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_hashes_with_gaps_and_many_orders_keep_their_size_in_a_restart(preamble):
     with Node(config={"aof-use-rdb-preamble": preamble}) as node:

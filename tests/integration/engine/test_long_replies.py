@@ -58,6 +58,7 @@ def test_a_reply_in_slices_equals_that_of_a_transaction(node: Server, protocol: 
         assert client.call("EXEC") == [sliced], look
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("metric", ["key-count", "memory-bytes", "operations"])
 @pytest.mark.parametrize("order", slow_after(1, ["ASC", "DESC"]))
 def test_slots_stay_ordered_while_keys_change(node: Server, metric: str, order: str) -> None:

@@ -59,6 +59,7 @@ def test_only_a_lower_limit_evicts_after_a_restart(restarted: Node) -> None:
     wait_until(lambda: restarted.call("DBSIZE") < 0.8 * COUNT)
 
 
+@pytest.mark.slow
 def test_writes_bring_a_cache_back_to_its_limit(restarted: Node) -> None:
     for key in range(400):
         restarted.call("SET", key, bytes(50_000))
@@ -112,6 +113,7 @@ def test_other_keys_cannot_take_the_room_of_deleted_entries(restarted: Node) -> 
     assert 0 < key * 50_000 < LIMIT_BYTES
 
 
+@pytest.mark.slow
 def test_what_is_written_during_the_scan_counts() -> None:
     with Node() as node, Redis(port=node.port, socket_timeout=60) as client:
         node.call("EVAL", FILL_WITH_RARE_WORDS, 1, "{b}", 4 * COUNT)

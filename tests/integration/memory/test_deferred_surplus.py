@@ -119,6 +119,7 @@ def test_writes_bring_a_cache_back_to_its_limit_gradually(promoted: Node) -> Non
     assert counted(client) < 1.01
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "request_", ["FLUSHALL", f"CONFIG SET maxmemory {LIMIT - 1}", f"CONFIG SET maxmemory {2 * LIMIT}"]
 )

@@ -103,6 +103,7 @@ def test_memory_between_the_parts_of_a_json_document_is_returned(node: Node) -> 
     check_shrinks(node)
 
 
+@pytest.mark.slow
 @measures_pages
 def test_memory_purge_defragments_though_activedefrag_is_off(node: Node) -> None:
     node.thin_out(100_000, 300)

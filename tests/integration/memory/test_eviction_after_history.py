@@ -102,6 +102,7 @@ def test_hashes_share_their_names_after_an_aof_with_many_older_names(ready_node,
         assert (client.dbsize(), client.info()["evicted_keys"]) == (101, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lists", "is_rewritten"), [(600, False), (1500, True)])
 def test_deleted_templates_keep_no_others_out_of_a_replay(ready_node, tmp_path, lists, is_rewritten) -> None:
     """The running node had freed them, so it gave a template to each list of twenty hashes."""

@@ -42,6 +42,7 @@ def test_replies_that_are_built_in_slices_do_not_count() -> None:
             assert client.dbsize() == 20_000
 
 
+@pytest.mark.slow
 def test_a_long_series_from_another_shard_does_not_count() -> None:
     with Cluster(shards=2, replicas=0) as cluster, ThreadPoolExecutor(1) as pool:
         asked, owner = cluster.primaries

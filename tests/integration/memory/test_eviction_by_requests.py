@@ -59,6 +59,7 @@ def assert_a_write_evicts_nothing(client: Redis) -> None:
     assert client.info()["evicted_keys"] == 0
 
 
+@pytest.mark.slow
 def test_the_intermediate_result_of_another_worker(client: Redis) -> None:
     client.eval("for i = 1, 2e5 do redis.call('ZADD', KEYS[1], i, 'member'..i) end", 1, "scores")
     script = "return #redis.call('ZUNION', 2, KEYS[1], KEYS[1])"

@@ -80,6 +80,7 @@ def test_behind_a_slow_shard(cluster: Cluster, count: int, requests: bytes) -> N
         wait_until(lambda: client.info()["mem_not_counted_for_evict"] < 100_000, "the exemptions end")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 300])
 def test_until_a_shard_serves_again(cluster: Cluster, count: int) -> None:
     owner = cluster.primary_of("a")

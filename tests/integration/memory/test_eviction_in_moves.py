@@ -14,6 +14,7 @@ KEYS = 16_000
 VALUE_BYTES = 4_000_000
 
 
+@pytest.mark.slow
 def test_moving_nearly_all_slots_at_once_evicts_nothing(new_cluster) -> None:
     cluster = new_cluster(1, {"repl-backlog-size": "8mb", "maxmemory-policy": "allkeys-random"})
     (source,) = cluster.nodes

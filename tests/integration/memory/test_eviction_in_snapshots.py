@@ -95,6 +95,7 @@ def test_compressing_long_strings_evicts_nothing() -> None:
         assert client.dbsize() == 20
 
 
+@pytest.mark.slow
 def test_deleting_from_a_vector_graph_evicts_nothing() -> None:
     """The snapshot keeps the old links of each vector's neighbours."""
     field = "v VECTOR HNSW 8 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2 EF_CONSTRUCTION 32"

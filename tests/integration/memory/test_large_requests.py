@@ -332,6 +332,7 @@ def test_listeners_are_closed_before_one_long_message_exhausts_the_memory(ready_
     wait_until(lambda: b"client_output_buffer_limit_disconnections:0" not in client.call("INFO", "stats"))
 
 
+@pytest.mark.slow
 def test_a_proxy_port_refuses_what_it_cannot_copy_or_merge(free_port):
     port = free_port()
     first = {"cluster-proxy-port": port, "worker-threads": 1}  # a worker's arena has address space to spare
@@ -348,6 +349,7 @@ def test_a_proxy_port_refuses_what_it_cannot_copy_or_merge(free_port):
             assert client.call(b"EXISTS", b"{a}1") == b":1\r\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("write", "room_mb"), [("APPEND", 40), ("APPEND", 120), ("RPUSH", 40)])
 def test_migrate_refuses_a_value_that_it_cannot_copy(write, room_mb):
     fill = "for _ = 1, 6000 do redis.call(ARGV[1], 'k', ARGV[2]) end"
@@ -410,6 +412,7 @@ def test_a_command_without_memory_for_its_work_is_refused(crowded, command):
     assert crowded.call("SCARD", "set") == 100_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [
@@ -597,6 +600,7 @@ def test_a_consumer_that_asks_for_few_entries_gets_them_when_memory_is_short(cro
     assert len(entries) == 1500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "write",
     [
@@ -639,6 +643,7 @@ def test_a_range_needs_memory_for_its_own_elements(ready_node):
     assert client.call("ZRANGESTORE", "to", "zset", 80, -1) == 19_920
 
 
+@pytest.mark.slow
 def test_a_long_field_is_copied_only_if_there_is_room(ready_node) -> None:
     node = ready_node("--save", "")
     client = node.connect()

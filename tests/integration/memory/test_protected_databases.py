@@ -27,6 +27,7 @@ def flood(client: redis.Redis, size_bytes: int, prefix: str = "cache") -> None:
         pipeline.execute()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-random", "volatile-ttl", "volatile-lfu"])
 def test_when_only_protected_keys_are_left_writes_fail_and_consumers_go_on(policy: str) -> None:
     with Node(config={**CACHE, "maxmemory-policy": policy}) as node:

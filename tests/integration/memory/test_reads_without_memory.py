@@ -47,6 +47,7 @@ def index_figure(call, *names: bytes):
     return found
 
 
+@pytest.mark.slow
 def test_a_phrase_in_a_long_text_and_the_purge_of_its_words(node, call):
     call("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
     call("HSET", "first", "t", "x z " * 200_000)
@@ -61,6 +62,7 @@ def test_a_phrase_in_a_long_text_and_the_purge_of_its_words(node, call):
         assert call("FT.SEARCH", "i", '"x z"', *COUNT) == [0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("definition", "piece", "count"),
     [
@@ -137,6 +139,7 @@ def test_a_difference_of_many_large_sets(node, call):
         assert call("SDIFF", "b", "a") == [b"0"]
 
 
+@pytest.mark.slow
 def test_an_intersection_of_many_small_sets(node, call):
     call("SADD", "k", *(f"m{number}" for number in range(128)))
     with short_of_memory(node):
@@ -158,6 +161,7 @@ def test_a_script_encodes_too_much(node, call):
         assert call("EVAL", script, 0, 1) == size
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("members", [1, 200])
 def test_a_long_member_takes_the_place_of_a_deleted_one(node, call, members):
     pairs, position = [(f"m{number}", number) for number in range(members)], members // 2
@@ -207,6 +211,7 @@ def test_a_long_number(node, call):
         assert call("FT.SEARCH", "i", "@n:[1.5 1.5]", *COUNT) == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_field", [False, True])
 def test_a_long_name_expires(ready_node, is_field):
     options = ("--appendonly", "yes", "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0")
@@ -271,6 +276,7 @@ def test_a_long_sort_key_is_folded_in_pieces(node, call):
     assert is_equal
 
 
+@pytest.mark.slow
 def test_a_refused_union_leaves_room_for_other_requests(node, call):
     call("EVAL", "for i = 1, 2e5 do redis.call('SADD', 'a', i .. ('x'):rep(480)) end", 0)
     with room_of(node.process.pid, 80 * MB):
@@ -498,6 +504,7 @@ def test_slow_readers_are_disconnected_and_others_get_every_reply(ready_node, tm
         assert b"evicted_clients:0" not in call("INFO", "stats")
 
 
+@pytest.mark.slow
 def test_idle_cursors_leave_room_for_small_searches(node, call):
     call("FT.CREATE", "i", "SCHEMA", "n", "NUMERIC")
     call("EVAL", "for i = 1, 5000 do redis.call('HSET', i, 'n', i, 'v', ARGV[1]) end", 0, "x" * 1000)

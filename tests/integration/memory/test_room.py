@@ -197,6 +197,7 @@ def test_a_slot_that_is_larger_than_a_cache_moves_key_by_key(cluster_node: Start
 # Moves that fail
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("server", "way"),
     [(SHOAL, ()), (REDIS, ()), (SHOAL, ("--no-atomic",))],
@@ -238,6 +239,7 @@ def test_ctl_names_why_the_other_end_gave_up(
 # Restores and imports
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("verb", "server"), [("restore", SHOAL), ("import", SHOAL), ("import", VALKEY)])
 def test_loading_keys_stops_before_a_node_evicts(
     cluster_node: Start, run: Ctl, tmp_path: Path, verb: str, server: str

@@ -176,6 +176,7 @@ def test_the_metrics_port(faulty: Faulty, node: Any, error: str) -> None:
         assert _answer(client, b"HEAD /metrics HTTP/1.1\r\n\r\n").startswith(b"HTTP/1.1 200 ")
 
 
+@pytest.mark.slow
 def test_a_sentinel(faulty: Faulty, free_port: Callable[[], int]) -> None:
     port = free_port()
     file = faulty.directory / "sentinel.conf"
@@ -185,6 +186,7 @@ def test_a_sentinel(faulty: Faulty, free_port: Callable[[], int]) -> None:
         assert _answer(client, b"PING\r\n") == b"+PONG\r\n"
 
 
+@pytest.mark.slow
 def test_the_dashboard(faulty: Faulty, node: Any, free_port: Callable[[], int]) -> None:
     port, seed = free_port(), "{}:{}".format(*node[1]["port"])
     process = faulty.start(

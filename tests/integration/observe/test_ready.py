@@ -34,6 +34,7 @@ def test_it_needs_a_cluster_and_a_proxy_port(free_port: Callable[[], int], joine
         assert status(port) == 503
 
 
+@pytest.mark.slow
 def test_nodes_that_share_the_proxy_port_answer_for_each_other(free_port: Callable[[], int]) -> None:
     port = free_port()
     shared = {"cluster-proxy-port": free_port(), "cluster-proxy-reuse-port": "yes"}

@@ -44,6 +44,7 @@ def test_a_forwarded_write_gets_its_reply(start_cluster, order):
     assert writer.socket.recv(100) == b""
 
 
+@pytest.mark.slow
 def test_a_write_that_takes_too_long_ends_with_its_connection(start_cluster):
     cluster = start_cluster()
     writer = held_write(cluster)
@@ -63,6 +64,7 @@ def test_a_shutdown_waits_for_a_worker_to_read_its_jobs(start_cluster):
     assert [job for _ in range(10) for job in worker.next()] == jobs
 
 
+@pytest.mark.slow
 def test_an_aborted_shutdown_reopens_the_port(start_cluster):
     cluster = start_cluster(*PATIENCE)
     writer = held_write(cluster)

@@ -181,6 +181,7 @@ def test_a_replicas_own_port_redirects_and_counts_its_own_keys(shard: Shard) -> 
     assert ask(client, "DBSIZE", "READONLY", "MGET a b", "RENAME a b") == [8, b"OK", [b"1", b"2"], moved]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("port", slow_after(1, ["replica's proxy", "primary's proxy", "own port"]))
 def test_the_counter_rises_exactly_for_what_is_refused_without_the_directive(shard: Shard, port: str) -> None:
     harmless = [("GET a",), ("MGET a b",), ("DEL a b",), ("DBSIZE",), ("RENAME a {a}2",), ("SORT s1",)]

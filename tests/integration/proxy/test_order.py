@@ -97,7 +97,7 @@ def test_a_blocked_client_is_served_in_the_middle_of_a_batch(cluster):
     assert waiter.next() == [b"b", b"job"]
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.cache_mode
 def test_a_full_cache_evicts_from_the_slots_of_a_batch(start_cluster):
     cluster = start_cluster("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")

@@ -171,6 +171,7 @@ def test_a_replica_gets_the_effect(
     assert replica.info("stats")["unexpected_error_replies"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("peer", [REDIS, VALKEY])
 def test_the_target_of_a_migration_gets_the_effect(cluster_node: Start, peer: str) -> None:

@@ -32,6 +32,7 @@ def assert_complete(client, count=KEYS):
     assert (info["evicted_keys"], info["search_total_num_docs_in_indexes"]) == (0, count)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", slow_after(2, ["create", "restart", "alter", "full sync"]))
 def test_scans_of_many_indexes_evict_nothing(ready_node, event):
     node = ready_node(*CACHE)
@@ -81,6 +82,7 @@ EARLY_FIELDS = "for j = 1, i < 50 and 20 or 1 do redis.call('HSET', i, j, 'four'
 FLAT = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("schema", "count", "write"),
     [

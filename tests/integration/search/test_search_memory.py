@@ -158,6 +158,7 @@ def test_a_dropped_index_is_freed_before_any_key(rare_words: Node) -> None:
     assert client.call("DBSIZE") == COUNT
 
 
+@pytest.mark.slow
 def test_a_restart_evicts_nothing_for_terms_that_were_taken_for_dead(rare_words: Node) -> None:
     rare_words.call("EVAL", "for key = 1, 600 do redis.call('HSET', key, 'state', 'old') end", 0)
     leave_room(raw_client(rare_words), 250_000)

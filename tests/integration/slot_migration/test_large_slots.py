@@ -66,6 +66,7 @@ def test_what_needs_no_list_succeeds(shards):
         assert shards.client.dbsize() == 0
 
 
+@pytest.mark.slow
 def test_what_needs_a_list_is_refused(shards):
     count = 400_000
     shards.fill(count, 20)
@@ -100,6 +101,7 @@ def test_comparing_old_keys_evicts_none(shards):
         assert client.dbsize() == COUNT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("request_", slow_after(1, ["KEYS *", "DBSIZE", "SCAN 0 COUNT 1000000", "RANDOMKEY"]))
 @pytest.mark.parametrize(
     ("count", "clients", "room_mb"),

@@ -198,7 +198,7 @@ def test_rotating_an_acl_file_user_leaves_other_users_unchanged(
     assert "nothing to do: app already has this password on all nodes" in already
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.needs("redis-8/redis-server")
 def test_a_refused_client_restores_the_old_password_on_servers_without_login_tracking(
     ctl: Any, free_run: Callable[[int], int]
@@ -258,7 +258,7 @@ def test_usage_errors_are_immediate_and_print_no_password(
     assert "nothing is unfinished" in ctl("resume")
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.parametrize("has_sentinels", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_start_names_the_rotation_that_a_node_has_missed(
     ctl: Any, watched: Any, free_run: Callable[[int], int], has_sentinels: bool

@@ -130,6 +130,7 @@ def test_the_cluster_converges_and_then_rests(scenario, seeds):
             raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", slow_after(2, range(40)))
 def test_the_final_layout_survives_the_loss_of_any_zone(seed):
     rng = Random(seed)

@@ -391,6 +391,7 @@ def test_a_value_above_the_limits_reaches_replica_aof_and_archive(
     assert target.call("LRANGE", "list", 0, -1) == parts
 
 
+@pytest.mark.slow
 def test_a_failed_restore_test_stands_until_one_passes(ctl: Any, source: Server, tmp_path: Path) -> None:
     source.call("JSON.SET", "document", "$", "{}")
     folder, store = tmp_path / "backups", tmp_path / "store"
@@ -555,6 +556,7 @@ def test_a_full_disk_does_not_cost_the_last_intact_backup(
     assert good in names(folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failures", [1, 2])
 def test_room_for_two_backups_is_enough_after_failed_uploads(
     ctl: Any, source: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int

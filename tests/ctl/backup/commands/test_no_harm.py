@@ -86,6 +86,7 @@ def names(folder: Path) -> set[str]:
     return {each.name for each in series.read_all(folder)[0]}
 
 
+@pytest.mark.slow
 def test_a_backup_with_only_the_lock_is_empty(ctl: Any, source: Server, other: Server, folder: Path) -> None:
     good = back_up(ctl, source, folder)
     source.call("FLUSHALL")

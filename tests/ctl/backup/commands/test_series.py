@@ -284,6 +284,7 @@ def test_a_store_that_fails_or_hangs_loses_nothing(
     assert len(backups(store)) == 5
 
 
+@pytest.mark.slow
 def test_local_files_stay_until_the_store_has_returned_them(source: Any, tmp_path: Path) -> None:
     folder, store = tmp_path / "backups", tmp_path / "store"
     options = ("backup", str(folder), "--keep-last", "9", "--test-restore", "--fetch-with", GET.format(store))
@@ -355,6 +356,7 @@ def test_the_next_test_restore_stops_nodes_left_by_a_killed_ctl(
     assert not left.running
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("last", ["manifest.json", "shard-01.rdb", "shard-00.rdb"])
 def test_retention_continues_after_an_interrupted_removal(source: Any, tmp_path: Path, last: str) -> None:
     """Like `rclone deletefile`, `rm` fails for a file that is already gone."""

@@ -407,6 +407,7 @@ def test_files_are_imported(server: Redis, target: Any, tmp_path: Path) -> None:
         assert (client.get("a"), client.get("b")) == (b"1", b"2")
 
 
+@pytest.mark.slow
 def test_other_databases_are_chosen_or_refused(server: Redis, target: Any) -> None:
     server.select(3)
     server.set("three", 3)
@@ -486,6 +487,7 @@ def test_writes_are_followed_until_the_cut_over(
         writer.join()
 
 
+@pytest.mark.slow
 def test_a_source_that_dies_midway_is_reported(server: Redis, target: Any) -> None:
     def die_when_followed() -> None:
         await_follower(server)

@@ -242,6 +242,7 @@ def test_a_node_joins_a_cluster_that_was_named_by_a_host_name(made: Any, start_r
     assert "2 primaries will be left" in made("remove-node", str(ports(made)[0]), "--dry-run")
 
 
+@pytest.mark.slow
 def test_a_local_node_redirects_its_clients_until_it_is_removed(made: Any) -> None:
     made("add-node", "--yes")
     new = ports(made)[-1]

@@ -15,6 +15,7 @@ from small_clusters import Create, send
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 def test_a_dry_run_needs_the_lock_and_no_unfinished_change(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path
 ) -> None:

@@ -270,7 +270,7 @@ def test_the_replica_of_a_dead_target_is_not_removed(ctl: Any, create: Create) -
     assert "may have the only copy" in ctl("remove-node", str(port + 2), "--yes", status=1)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_keys_that_redis_hides_are_not_removed_with_their_node(ctl: Any, create: Create) -> None:
     port = create(2, 0, "--server", program("redis-8/redis-server"))
     half_move(port + 1, port)
@@ -358,7 +358,7 @@ def test_a_primary_starts_again_after_a_handover_that_did_not_happen(ctl: Any, c
     assert send(port, "KEYS a") == ["a"]
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_a_replica_that_was_stopped_long_ago_is_not_ahead(ctl: Any, create: Create, server: str) -> None:

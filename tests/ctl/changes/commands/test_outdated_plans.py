@@ -57,6 +57,7 @@ def test_a_spare_lacks_no_later_user_without_a_note(ctl: Any, create: Create, tm
     assert "maxmemory" in notes
 
 
+@pytest.mark.slow
 def test_a_joining_node_gets_the_exact_libraries_of_the_slot_owners(ctl: Any, create: Create) -> None:
     port = create(1, 0)
     ctl("add-node", "--yes")

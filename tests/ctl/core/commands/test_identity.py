@@ -252,6 +252,7 @@ def test_members_that_announce_one_address(tunnel: Tunnel) -> None:
         announce(tunnel.far, tunnel.stranger.port, tunnel.seed)
 
 
+@pytest.mark.slow
 def test_a_member_is_found_at_the_address_of_another() -> None:
     """As when pods return with each other's addresses."""
     with Cluster(shards=3, replicas=0) as cluster:
@@ -291,6 +292,7 @@ def is_busy(node: Any) -> bool:
         return client.recv(1000).startswith(b"-BUSY")
 
 
+@pytest.mark.slow
 def test_a_busy_node_can_be_told_to_kill_its_script() -> None:
     with Cluster(shards=2, replicas=0, config={**CONFIG, "busy-reply-threshold": 1}) as cluster:
         busy, seed = cluster.primary_of("a"), cluster.primary_of("b")

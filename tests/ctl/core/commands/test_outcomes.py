@@ -575,6 +575,7 @@ def test_a_joining_node_changes_no_search_index(ctl: Any, create: Create) -> Non
         assert all("ours" in str(send(port, f"FT.INFO {name}")) for name in "ij")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_user", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_spare_that_another_cluster_has_taken_is_left_alone(
     ctl: Any, create: Create, tmp_path: Path, has_user: bool

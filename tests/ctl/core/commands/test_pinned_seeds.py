@@ -193,6 +193,7 @@ def test_an_exported_address_beside_a_local_cluster_is_pointed_out(ctl: Any, nod
     assert "SHOAL_ADDR is ignored" in ctl("stop", SHOAL_ADDR=node.address)
 
 
+@pytest.mark.slow
 def test_a_node_that_joins_another_cluster_takes_no_verb_along(
     ctl: Any, create: Any, node: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -261,7 +261,7 @@ def test_remote_nodes_keep_no_certificate_that_their_peers_would_refuse(
     assert (new if status else old).name not in ctl("call", "CONFIG", "GET", "tls-cert-file")
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.parametrize("is_local", [pytest.param(True, marks=pytest.mark.slow), False])
 def test_a_separate_client_certificate_stays(
     ctl: Any, free_run: Callable[[int], int], tmp_path: Path, is_local: bool

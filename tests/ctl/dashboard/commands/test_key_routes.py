@@ -215,6 +215,7 @@ def test_a_rare_pattern_returns_with_its_progress(ours: Page, monkeypatch: pytes
     assert 0 < reply["examined"] < 100
 
 
+@pytest.mark.slow
 def test_a_half_moved_slot_is_listed_read_and_edited(any_cluster: Cluster) -> None:
     """The slot moves there and back, so that its target is once scanned before its source."""
     for _ in range(2):
@@ -480,6 +481,7 @@ def test_a_long_string_is_paged_between_characters_and_cannot_be_edited(ours: Pa
         ours.ask("run", number=plan["number"])
 
 
+@pytest.mark.slow
 def test_huge_elements_and_names_take_little_memory(ours: Page) -> None:
     huge = b"x" * 20_000_000
     ours.call("RPUSH k", huge)

@@ -212,6 +212,7 @@ def test_a_node_without_save_points_gains_no_snapshot(
     assert (ctl.directory / str(port) / "dump.rdb").exists() == had_snapshot
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_a_node_that_ctl_restarts_has_its_latest_file(
     ctl: Any, drill: Any, create: Create, appendonly: str

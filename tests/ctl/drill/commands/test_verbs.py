@@ -420,6 +420,7 @@ def test_the_history_survives_a_killed_ctl(shoal: Drills, tmp_path: Path) -> Non
     assert "The fault had not been healed" in report["notes"][-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by_command", [False, True])
 def test_a_pause_ends_with_a_killed_ctl(shoal: Drills, by_command: bool) -> None:
     cluster = local.load(shoal.directory)
@@ -520,6 +521,7 @@ def test_a_slow_disk_delays_writes_that_are_synced(shoal: Drills) -> None:
     assert "healed" in milestones(report)
 
 
+@pytest.mark.slow
 def test_a_partition_without_a_majority_exceeds_the_limit(ctl: Any, create: Callable[..., int]) -> None:
     create(2, 0, WITH_FAULTS)
     drills = type(ctl)(ctl.directory, "drill")

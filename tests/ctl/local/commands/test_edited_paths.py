@@ -80,6 +80,7 @@ def test_an_upgrade_leaves_a_shared_folder_of_aofs(ctl: Any, create: Create, tmp
     assert len([*tmp_path.glob("appendonlydir/[0-9]*.manifest")]) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 def test_a_default_value_overrides_an_included_one(
     ctl: Any, create: Create, tmp_path: Path, server: str
@@ -96,6 +97,7 @@ def test_a_default_value_overrides_an_included_one(
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "server",
     [

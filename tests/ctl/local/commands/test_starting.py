@@ -16,6 +16,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.costly
 
 
+@pytest.mark.slow
 def test_the_environment_that_made_the_cluster_may_be_gone(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Its record names an interpreter, and those of older versions do not say what the nodes ran."""
     ctl("create", "--nodes", "3", "--replicas", "0", "--base-port", str(free_run(3)))

@@ -172,7 +172,7 @@ def test_shoal_nodes_need_no_masterauth(ctl: Any, create: Create) -> None:
     assert not bus_findings(ctl)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.needs(REDIS)
 def test_redis_joins_only_after_the_command_that_ctl_names(ctl: Any, create: Create, start: Start) -> None:
     port = create(1, 0, "--password", PASSWORD)

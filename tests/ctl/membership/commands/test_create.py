@@ -76,6 +76,7 @@ def test_a_durable_cluster(ctl: Any, free_run: Callable[[int], int]) -> None:
     assert "unsynced-writes" in ctl("doctor", "--json", status=1)
 
 
+@pytest.mark.slow
 def test_nodes_on_another_loopback_address(ctl: Any, free_run: Callable[[int], int]) -> None:
     """Nodes meet at the address they listen on, although the kernel has them connect from 127.0.0.1."""
     arguments = ("--nodes", "2", "--replicas", "0", "--host", "127.0.0.2", "--base-port", str(free_run(2)))

@@ -82,6 +82,7 @@ def test_a_new_node_among_the_seeds_is_added(ctl: Any, tmp_path: Path) -> None:
         assert len(first.call("CLUSTER", "REPLICAS", first.node_id)) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_old_keys", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_failover_leaves_a_new_node_among_the_seeds_alone(ctl: Any, has_old_keys: bool) -> None:
     with Cluster(shards=1, replicas=2) as cluster:

@@ -315,6 +315,7 @@ def wait_until_sound(broken: Broken) -> None:
     wait_until(lambda: not broken.codes(), "the cluster is sound")
 
 
+@pytest.mark.slow
 def test_epoch_collisions_are_resolved(broken: Broken) -> None:
     """Nodes that see each other resolve this themselves at once, so the collision is made in what we saw; the
     repair of it is real.

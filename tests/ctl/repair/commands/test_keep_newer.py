@@ -83,6 +83,7 @@ def test_idle_times_count_under_the_default_policy_only_if_they_are_tracked(ctl:
     assert send(port, "GET a") == "older"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "why", ["does not record", "its start", pytest.param("its policy", marks=pytest.mark.slow)]
 )

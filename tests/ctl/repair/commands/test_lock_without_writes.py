@@ -92,6 +92,7 @@ async def test_only_one_of_several_gets_the_lock(single: Any, client: redis.Redi
     assert outcomes.count(None) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "stop", [("CONFIG", "SET", "min-replicas-to-write", 1), ("CLIENT", "PAUSE", 600_000, "WRITE")],
     ids=["refused", "paused"],

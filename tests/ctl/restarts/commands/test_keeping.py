@@ -233,6 +233,7 @@ def test_a_new_node_gets_shared_state_and_differences_are_reported(
         assert new.config_get("maxmemory")["maxmemory"] == "104857600"
 
 
+@pytest.mark.slow
 def test_patterns_in_any_encoding_reach_a_new_node_and_outlast_a_restart(
     ctl: Any, free_run: Callable[[int], int]
 ) -> None:
@@ -264,6 +265,7 @@ def test_a_new_node_gets_the_settings_or_a_warning_while_a_member_is_dead(
     assert node(port + 2).config_get(*wanted) == wanted
 
 
+@pytest.mark.slow
 def test_a_server_that_joins_sentinels_is_compared_with_the_others(
     watched: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any
 ) -> None:
@@ -279,6 +281,7 @@ def test_a_server_that_joins_sentinels_is_compared_with_the_others(
     assert "maxmemory is 0 there, and 104857600 on the others." in said
 
 
+@pytest.mark.slow
 def test_a_server_that_joins_sentinels_loses_no_library(
     watched: Any, free_run: Callable[[int], int], node: Callable[..., Any], start_peer: Any
 ) -> None:
@@ -430,6 +433,7 @@ def test_nodes_that_a_command_restarts_get_their_users_back(
             subprocess.run([program("redis-cli"), "-p", str(each), "SHUTDOWN", "NOSAVE"], check=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["resume", "rollback"])
 def test_a_node_gets_its_users_back_after_an_interrupted_restart(
     ctl: Any, create: Create, redis_server_path: str, tmp_path: Path, verb: str
@@ -457,6 +461,7 @@ def test_a_node_gets_its_users_back_after_an_interrupted_restart(
         subprocess.run([cli, "-p", str(port + 1), "SHUTDOWN", "NOSAVE"], check=False)
 
 
+@pytest.mark.slow
 def test_servers_with_sentinels_keep_users_and_settings(
     watched: Any, free_run: Callable[[int], int], node: Callable[..., Any]
 ) -> None:
@@ -609,6 +614,7 @@ def test_the_default_user_stays_without_keys(ctl: Any, create: Create) -> None:
     assert "NOPERM" in ctl("call", "GET", "a", status=None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", "redis-server"])
 def test_edits_of_an_included_file_take_effect(ctl: Any, create: Create, tmp_path: Path, server: str) -> None:
     def settings() -> list[str]:

@@ -160,6 +160,7 @@ def test_an_upgrade_that_fails_halfway_can_be_resumed_or_rolled_back(
     assert servers(ctl) == {"shoal": 6}
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_slow_to_start_is_not_started_twice(
     ctl: Any, free_run: Callable[[int], int], tripping: Callable[..., str], tmp_path: Path
 ) -> None:
@@ -369,6 +370,7 @@ def test_unmanaged_nodes_need_a_restart_command(ctl: Any) -> None:
     assert "--restart-command" in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["true", "exit 3"])
 def test_a_command_that_does_not_restart_the_node_stops_the_upgrade(
     ctl: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch, command: str

@@ -81,7 +81,7 @@ def test_an_outdated_partner_is_promoted_by_the_option_that_ctl_names(ctl, free_
         assert successor.keys("[el]*") == keys
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_a_forced_promotion_says_at_once_that_writes_need_a_replica(ctl, free_run):
     port = free_run(3)
     ctl("create", *WITH_A_REPLICA, "--nodes", "2", "--witness", "--base-port", str(port))

@@ -52,6 +52,7 @@ def make_suspect(replica: int) -> None:
     send(replica, "CONFIG SET replica-read-only no")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["redis-server", pytest.param(VALKEY, marks=pytest.mark.needs(VALKEY))])
 def test_no_key_is_read_on_an_ordinary_day(ctl: Any, create: Create, tmp_path: Path, server: str) -> None:
     port = create(2, 1, "--server", program(server))

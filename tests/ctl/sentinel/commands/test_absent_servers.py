@@ -100,6 +100,7 @@ def test_a_replica_is_not_removed_while_the_primary_lists_it(watched: Any, deplo
     assert len(remote.json(*removal)["servers"]) == 1
 
 
+@pytest.mark.slow
 def test_a_removal_warns_if_writes_need_the_replica(watched: Any, deploy: Deploy) -> None:
     port = deploy(2, *WITH_A_REPLICA)
     assert watched.json("remove", str(port + 2), "--yes")["notes"] == []

@@ -159,7 +159,7 @@ def test_a_password_that_a_sentinel_could_not_reload_is_rejected(
     assert takes(servers[0], OLD)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_usage_errors_are_immediate_and_a_plan_can_be_applied_later(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:

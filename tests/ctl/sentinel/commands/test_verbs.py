@@ -232,6 +232,7 @@ def test_a_failover_fails_if_the_new_primary_accepts_no_write(
     watched("failover", "--timeout=5", status=1)
 
 
+@pytest.mark.slow
 def test_a_replica_that_has_not_synced_is_promoted_only_after_a_confirmation(
     watched: Any, free_run: Callable[[int], int]
 ) -> None:
@@ -289,6 +290,7 @@ def test_no_node_joins_that_other_sentinels_know(watched: Any, free_run: Callabl
         other("destroy", "--yes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server", ["shoal", pytest.param("redis-server", marks=pytest.mark.slow)])
 def test_no_local_node_takes_a_port_that_other_sentinels_know(
     watched: Any, free_run: Callable[[int], int], monkeypatch: pytest.MonkeyPatch, server: str

@@ -156,6 +156,7 @@ def test_a_stop_saves_the_setting_that_says_where_the_data_is(ctl: Any, create: 
     assert send(port, "GET a") == "newer"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["call CONFIG SET timeout 500", "set-config timeout 500 --yes"])
 def test_a_change_does_not_wait_for_a_node_that_hangs(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch, line: str

@@ -27,6 +27,7 @@ def unwritable(conf: Path) -> Iterator[None]:
         aside.rename(file)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("more", [pytest.param((), marks=pytest.mark.slow), ("requirepass", "secret")])
 def test_a_node_that_cannot_save_a_setting_stops_no_rollback(
     ctl: Any, create: Create, more: tuple[str, ...]
@@ -46,6 +47,7 @@ def test_a_node_that_cannot_save_a_setting_stops_no_rollback(
     assert send(port + 1, "GET a") == "kept"
 
 
+@pytest.mark.slow
 def test_a_setting_that_one_node_cannot_save_stays_in_effect_until_resume(ctl: Any, create: Create) -> None:
     port = create(2, 0)
     files = [ctl.directory / str(each) / "node.conf" for each in (port, port + 1)]

@@ -227,7 +227,7 @@ def test_a_replica_that_joined_meanwhile_may_take_over(ctl: Any, create: Create,
     assert sorted(send(new, "KEYS k*")) == sorted(KEYS)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.cache_mode
 @pytest.mark.parametrize("verb", ["resume", pytest.param("rollback", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("lost", ["source", "receiver"])
@@ -259,7 +259,7 @@ def test_the_autopilot_reports_a_loss(ctl: Any, create: Create, tmp_path: Path) 
     assert "lost moved keys" in output
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["resume", pytest.param("rollback", marks=pytest.mark.slow)])
 def test_no_atomic_lasts_for_the_whole_change(ctl: Any, create: Create, verb: str) -> None:
     port = filled(create)

@@ -84,7 +84,7 @@ def test_an_emptied_primary_does_not_take_its_replica_along(ctl: Any, create: Cr
     assert "may have the only copy" in ctl("remove-node", str(port), "--dry-run", status=1)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_fix_empties_no_node_with_the_only_copy_of_a_library(ctl: Any, create: Create) -> None:
     port, reshard = with_empty_primary(ctl, create)
     ctl(*reshard)

@@ -30,6 +30,7 @@ def full() -> Iterator[Server]:
         yield node
 
 
+@pytest.mark.slow
 def test_a_scan_and_a_comparison_evict_nothing(ctl: Any, create: Create, full: Server) -> None:
     send(port := create(1, 0), "FLUSHALL")
     ctl("import", full.address, "--scan", "--yes")
@@ -68,6 +69,7 @@ def add_large_value(node: Server) -> None:
     node.call("CONFIG", "SET", "maxmemory", send(node.port, "INFO")["used_memory"] + (3 << 20))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [
@@ -160,6 +162,7 @@ def test_a_backup_accepts_a_backlog_above_the_free_memory(
     assert full.call("DBSIZE") == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "module", ["backup.execute.take", pytest.param("importing.execute.run", marks=pytest.mark.slow)]
 )
