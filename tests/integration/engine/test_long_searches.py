@@ -17,9 +17,11 @@ ASKED = ("VSIM", "v", "ELE", "7", "TRUTH", "COUNT", 5)
 def filled(shared_node: Any) -> Any:
     rng = random.Random(1)
     client = shared_node.connect_when_up()
+    client.call("MULTI")  # so that the writes share one sync
     for number in range(COUNT):
         vector = struct.pack("8f", *(rng.gauss(0, 1) for _ in range(8)))
         client.call("VADD", "v", "FP32", vector, number, "M", 4, "EF", 4)
+    assert client.call("EXEC") == [1] * COUNT
     client.close()
     return shared_node
 
