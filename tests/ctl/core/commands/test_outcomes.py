@@ -126,6 +126,7 @@ def test_an_autopilot_leaves_another_cluster_on_its_ports_alone(
         other("destroy", "--yes")
 
 
+@pytest.mark.cache_mode  # whose voters are its primaries, so no shard serves until most have a successor
 @pytest.mark.slow
 def test_a_takeover_names_the_shard_that_is_still_down(
     ctl: Any, create: Create, monkeypatch: pytest.MonkeyPatch

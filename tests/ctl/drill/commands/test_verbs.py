@@ -469,7 +469,12 @@ def test_redis_servers_cannot_be_partitioned(redis: Drills) -> None:
 @pytest.mark.needs("redis-cli")
 def test_commands_of_the_operator_are_run_for_each_victim(shoal: Drills, hold: Hold, tmp_path: Path) -> None:
     """A cluster that ctl did not start; there are no logs to read, so it is polled."""
-    hold(failed_over)
+
+    async def failed_over_and_polled(records: DrillRecords) -> None:
+        await failed_over(records)
+        await wait_until_async(lambda: any(mark.kind == "fail" for mark in records.marks), "a poll sees FAIL")
+
+    hold(failed_over_and_polled)
     pid = tmp_path / "pid"
     stop = (
         f"redis-cli -p $DRILL_PORT info server | tr -d '\\r' | sed -n 's/^process_id://p' > {pid};"
