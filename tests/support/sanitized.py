@@ -83,6 +83,8 @@ NODE_RUN = [
     "tests/integration/persistence/test_synced_writes.py::test_syncs_beside_workers_and_rewrites",
     "tests/integration/search/test_search_model.py",
 ]
+THROUGH_CLIENTS = ("tests/compat", "tests/integration", "tests/random", "tests/whole")
+"""For arguments in these folders only the nodes are instrumented; for any other, pytest's process too."""
 UNFIT = [
     "--ignore=tests/random/test_no_harm.py",  # it tests ctl
     "--ignore=tests/integration/proxy/test_short_of_memory.py",  # ASan cannot run in a limited address space
@@ -199,9 +201,9 @@ def _address_runs(directory: Path, arguments: list[str]) -> Iterator[bool]:
     _build("address", ())
     runs, node_run = RUNS, NODE_RUN
     if arguments:
-        in_process = [path for path in arguments if path.startswith("tests/node")]
+        node_run = [path for path in arguments if path.startswith(THROUGH_CLIENTS)]
+        in_process = [path for path in arguments if path not in node_run]
         runs = dict.fromkeys(RUNS, in_process) if in_process else {}
-        node_run = [path for path in arguments if path not in in_process]
     else:
         yield _self_test("tests/node/engine/core/test_bounds.py")
         yield _self_test(LOCK_ASSERTIONS, "-k", "address")
